@@ -1,6 +1,7 @@
 import { isUint8Array } from 'node:util/types';
 import { MAX_REASON } from '../protocol/operations/retries.ts';
 import { Property, type PropertyList } from '../protocol/properties.ts';
+import { inFreshScopes } from './async-context.ts';
 import type { ClientCore } from './client-core.ts';
 import type { MessageRecipient, ReceivedMessage } from './message.ts';
 import { guarded } from './notify.ts';
@@ -18,6 +19,8 @@ export class Recipient implements MessageRecipient {
   readonly #core: ClientCore;
   readonly #topics: TypedTopics;
   readonly #onError: (error: unknown) => void;
+  /** A schema is code of the application. */
+  readonly #parse = inFreshScopes((topic: TypedTopic, message: ReceivedMessage) => topic.parse(message));
 
   /** @param onError gets the errors of failure reports that cannot be sent */
   constructor(core: ClientCore, topics: TypedTopics = null, onError: (error: unknown) => void = () => undefined) {
@@ -29,7 +32,7 @@ export class Recipient implements MessageRecipient {
   dataOf(message: ReceivedMessage): unknown {
     if (this.#topics === null) return message.json();
     const topic = this.#topics.get(message.topic);
-    if (topic !== undefined) return topic.parse(message);
+    if (topic !== undefined) return this.#parse(topic, message);
     // The group's retries may come from a topic that it consumed earlier. The handler's type promises checked data.
     throw new InvalidBodyError(`the body from ${message.topic}`, [
       { message: 'this consumer has no schema for the topic' },

@@ -3,6 +3,7 @@ import { crc32 } from '../../base/crc.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { MAX_NAMED_TAGS, MAX_SHOWN_FILTER_CHARACTERS } from '../../protocol/operations/diagnosis.ts';
 import { SqlFilter } from '../../protocol/sql-filter/sql-filter.ts';
+import { inFreshScopes } from '../async-context.ts';
 import type { ReceivedBatch, ReceivedMessage } from '../message.ts';
 import { parseTagFilter, type TagFilter } from '../producing/selector.ts';
 import type { FilterFunction } from '../types.ts';
@@ -88,9 +89,10 @@ const noPromise = (): LedgerError =>
 
 /** Reports errors of the filter function, and accepts the message, so that a faulty filter loses none. */
 export function failingOpen(accepts: FilterFunction, onError: (error: unknown) => void): FilterFunction {
+  const scoped = inFreshScopes(accepts);
   return (message) => {
     try {
-      return accepts(message);
+      return scoped(message);
     } catch (error) {
       onError(error);
       return true;

@@ -7,6 +7,7 @@ import type { MessageQueue } from '../message-queue.ts';
 import type { CommonConsumerOptions, ConsumerOptions } from '../options.ts';
 import { TOPIC } from '../typed/typed-topic.ts';
 import type { AllocateMessageQueueStrategy, Subscription } from '../types.ts';
+import { backgroundFunction, backgroundMethods } from './background-fields.ts';
 import {
   amount,
   callable,
@@ -55,6 +56,13 @@ export const FIRST_OR_LAST: Field = word<'first' | 'last'>(['first', 'last'], {
 const consumeFromWhere: Field = either(FIRST_OR_LAST, from);
 const filter: Field = either(textOrNone, callable());
 
+const offsetStore = backgroundMethods(
+  withMethods<OffsetStore>('an offset store', 'load', 'save'),
+  'load',
+  'save',
+  'hasTopic',
+);
+
 const subscription = new Shape<Subscription>(
   'subscriptions',
   { topic: TOPIC, filter, sql: textOrNone },
@@ -85,10 +93,10 @@ export const COMMON_CONSUMER_FIELDS: Readonly<Record<keyof CommonConsumerOptions
   retryJitter: flag,
   consumeTimeoutMs: milliseconds(0, MAX_CONSUME_TIMEOUT_MS),
   slowHandlerMs: milliseconds(0),
-  onSlowHandler: callable(),
-  onExpired: callable(),
+  onSlowHandler: backgroundFunction(),
+  onExpired: backgroundFunction(),
   releaseTimeoutMs: milliseconds(0),
-  onError: callable(),
+  onError: backgroundFunction(),
 };
 
 /** Names of the common options in other clients. */
@@ -122,8 +130,8 @@ export const CONSUMER_OPTIONS = new Shape<ConsumerOptions>(
     batchHandler: callable(),
     batchSize: whole(1, MAX_CONSUME_BATCH, 'messages'),
     batchWaitMs: milliseconds(0, MAX_BATCH_WAIT_MS),
-    onAssigned: callable(),
-    onRevoked: callable(),
+    onAssigned: backgroundFunction(),
+    onRevoked: backgroundFunction(),
     consumeMessageBatchMaxSize: whole(1, MAX_CONSUME_BATCH, 'messages'),
     consumerMessageBatchMaxSize: whole(1, MAX_CONSUME_BATCH, 'messages'),
     // The protocol has 32 bits for these numbers. The broker applies its own limits.
@@ -137,7 +145,7 @@ export const CONSUMER_OPTIONS = new Shape<ConsumerOptions>(
     prefetchBytes: whole(1, Number.MAX_SAFE_INTEGER, 'bytes'),
     consumeFromWhere,
     messageModel: word(['clustering', 'broadcasting'], { CLUSTERING: 'clustering', BROADCASTING: 'broadcasting' }),
-    offsetStore: either(word(['broker', 'memory']), withMethods<OffsetStore>('an offset store', 'load', 'save')),
+    offsetStore: either(word(['broker', 'memory']), offsetStore),
     instanceName: text,
     persistConsumerOffsetIntervalMs: milliseconds(1),
     allocateMessageQueueStrategy: word<AllocateMessageQueueStrategy>(

@@ -3,7 +3,7 @@ import type { BackoffOptions } from '../backoff.ts';
 import { PRODUCER_OPTIONS } from '../options/producer-fields.ts';
 import { PRODUCER_DEFAULTS, type ProducerOptions, withDefaults } from '../options.ts';
 import type { CompressType, MessageQueueSelector } from '../types.ts';
-import { selectByOrderingKeyHash } from './selector.ts';
+import { selectorOf } from './selector.ts';
 
 /** ProducerOptions with every default filled in. */
 export interface ProducerSettings {
@@ -41,6 +41,6 @@ export function producerSettings(given: ProducerOptions): ProducerSettings {
       jitter: options.retryJitter,
     },
     replication: ReplicationMode[options.replication],
-    messageQueueSelector: options.messageQueueSelector ?? selectByOrderingKeyHash,
+    messageQueueSelector: selectorOf(options.messageQueueSelector),
   };
 }

@@ -2,6 +2,7 @@ import { LedgerError } from '../../protocol/errors.ts';
 import { openPlaces } from '../../protocol/open-places.ts';
 import type { TopicRoute } from '../../protocol/operations/routes.ts';
 import { tagHash } from '../../protocol/tag-hash.ts';
+import { inFreshScopes } from '../async-context.ts';
 import type { MessageQueue } from '../message-queue.ts';
 import { refused } from '../options/field.ts';
 import type { MessageQueueSelector } from '../types.ts';
@@ -34,6 +35,12 @@ export const selectByOrderingKeyHash: MessageQueueSelector = (queues, { ordering
   const hash = tagHash(orderingKey ?? keyOf(arg)) | 0;
   return queues[Math.abs(hash % queues.length)];
 };
+
+/** A send may wait for its route or for room, so the application's selector cannot have the context of the sender. */
+export function selectorOf(given: MessageQueueSelector | undefined): MessageQueueSelector {
+  const selector = given ?? selectByOrderingKeyHash;
+  return selector === selectByOrderingKeyHash ? selector : inFreshScopes(selector);
+}
 
 /** Rejects objects without a text of their own, such as options: all of them would be the same key. */
 function keyOf(arg: unknown): string {
