@@ -32,24 +32,32 @@ export function isServiceVariable(name: string, value: string): boolean {
   return SERVICE_VARIABLE.test(name) || (/_PORT$/.test(name) && SERVICE_ADDRESS.test(value));
 }
 
+export interface UnknownVariable {
+  /** The known variable with a similar name; null if there is none. */
+  readonly meant: string | null;
+  /** For a warning or an error. */
+  readonly text: string;
+}
+
 /**
- * Returns a warning for each variable with this program's prefix that has no effect.
+ * Returns the variables with this program's prefix that have no effect.
  * @param known variables of all settings
  */
 export function unknownVariables(
   env: Readonly<Record<string, string | undefined>>,
   known: readonly string[],
-): string[] {
+): UnknownVariable[] {
   const all = [...known, ...OTHER_VARIABLES];
   return Object.entries(env).flatMap(([name, value]) => {
     const ours = name.toUpperCase().startsWith(PREFIX) && !name.startsWith(TEST_PREFIX);
     if (!ours || value === undefined || all.includes(name) || isServiceVariable(name, value)) return [];
+
     const nearest = nearestName(
       name.slice(PREFIX.length),
       all.map((one) => one.slice(PREFIX.length)),
     );
-    return [
-      `the variable ${name} has no effect, because there is no such setting${nearest === null ? '' : `; did you mean ${PREFIX}${nearest}?`}`,
-    ];
+    const meant = nearest === null ? null : PREFIX + nearest;
+    const advice = meant === null ? '' : `; did you mean ${meant}? Otherwise unset it`;
+    return [{ meant, text: `the variable ${name} has no effect, because there is no such setting${advice}` }];
   });
 }

@@ -6,7 +6,7 @@ import { type Context, rethrowAsUsage } from '../context.ts';
 import { type ClientFlags, withClientFlags } from '../input/options.ts';
 import { endWith, failedGroups, listed } from '../output/failed-groups.ts';
 import { formatTable, write, writeJson } from '../output/output.ts';
-import { warnIfMistyped } from '../output/unknown-names.ts';
+import { refuseMistyped, warnIfMistyped } from '../output/unknown-names.ts';
 
 type Choice = BacklogPolicy | 'default';
 
@@ -42,8 +42,9 @@ export function registerBacklog(retention: Command, context: Context): void {
 async function set(context: Context, policy: Choice, flags: PolicyFlags): Promise<void> {
   const { topic = ALL_TOPICS } = flags;
   using session = await AdminSession.open(context, flags);
+  // `default` removes the policy of a topic, which may be deleted.
+  if (topic !== ALL_TOPICS && policy !== 'default') await refuseMistyped(context, flags, 'topic', topic);
   const { done, failed } = await setBacklogPolicy(session.groups(), topic, policy).catch(rethrowAsUsage);
-  if (topic !== ALL_TOPICS) await warnIfMistyped(context, flags, 'topic', topic);
   if (flags.json) writeJson(context, { topic, policy, done, failed: failedGroups(failed) });
   else write(context, `backlog of ${topic === ALL_TOPICS ? 'all topics' : topic}: ${policy} at ${listed(done)}\n`);
   endWith(context, failed);

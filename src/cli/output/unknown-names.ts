@@ -3,8 +3,9 @@ import { nearestName } from '../../base/nearest.ts';
 import type { LedgerError } from '../../protocol/errors.ts';
 import { Op } from '../../protocol/operations.ts';
 import { AdminSession } from '../connection/admin-session.ts';
-import type { Context } from '../context.ts';
+import { type Context, usageError } from '../context.ts';
 import type { ClientFlags } from '../input/options.ts';
+import { noteFailure } from './failure.ts';
 import { note } from './output.ts';
 
 /** Advice must not make a command wait long for a broker group without a leader. */
@@ -42,21 +43,31 @@ async function lookUp(
   }
 }
 
-/** For a command whose result is empty for a name that does not exist. */
+/** For a command whose result is empty for a name that does not exist. It fails if a similar name does. */
 export async function warnIfUnknown(context: Context, flags: ClientFlags, kind: NameKind, name: string): Promise<void> {
   const unknown = await lookUp(context, flags, kind, name);
   if (unknown === null) return;
-  note(
-    context,
-    `warning: there is no ${kind} ${name}${unknown.meant === null ? '' : `; did you mean ${unknown.meant}?`}`,
-  );
+  if (unknown.meant === null) note(context, `warning: there is no ${kind} ${name}`);
+  else noteFailure(context, `there is no ${kind} ${name}; did you mean ${unknown.meant}?`);
+}
+
+/** For a command that may name a topic or group before it exists, and changes nothing for a wrong name. */
+export async function warnIfMistyped(
+  context: Context,
+  flags: ClientFlags,
+  kind: NameKind,
+  name: string,
+): Promise<void> {
+  const meant = (await lookUp(context, flags, kind, name))?.meant ?? null;
+  if (meant !== null) note(context, `warning: there is no ${kind} ${name} so far; did you mean ${meant}?`);
 }
 
 /**
- * For a command that may name a topic or group before it exists: warns only if a similar one exists.
+ * For a setting that may name a topic or group before it exists. With a wrong name, the right one would lack it.
  * @param reserved a similar name that brokers do not list
+ * @throws CommandError (usage) if only a similar name exists
  */
-export async function warnIfMistyped(
+export async function refuseMistyped(
   context: Context,
   flags: ClientFlags,
   kind: NameKind,
@@ -65,7 +76,10 @@ export async function warnIfMistyped(
 ): Promise<void> {
   const unknown = await lookUp(context, flags, kind, name);
   const meant = unknown === null ? null : (unknown.meant ?? reserved);
-  if (meant !== null) note(context, `warning: there is no ${kind} ${name} so far; did you mean ${meant}?`);
+  if (meant !== null)
+    throw usageError(
+      `there is no ${kind} ${name}; did you mean ${meant}? If it is a new one, create it first, or use "definitions apply"`,
+    );
 }
 
 /** The value of the command's argument or option of this name. */

@@ -7,8 +7,8 @@ import { resolveConfig } from '../../../src/config.ts';
 import type { Producer } from '../../../src/index.ts';
 import { TestCluster, until } from './test-cluster.ts';
 
-/** For a real measurement: `LEDGERMQ_CATCH_UP=1000000 npm test -- test/integration/e2e/bounds`. */
-const CATCH_UP_MESSAGES = Number(process.env['LEDGERMQ_CATCH_UP'] ?? 100_000);
+/** For a real measurement: `LEDGERMQ_TEST_CATCH_UP=1000000 npm test -- test/integration/e2e/bounds`. */
+const CATCH_UP_MESSAGES = Number(process.env['LEDGERMQ_TEST_CATCH_UP'] ?? 100_000);
 /** For a real measurement: `LEDGERMQ_FLAT_MINUTES=30 npm test -- test/integration/e2e/bounds`. */
 const FLAT_MINUTES = Number(process.env['LEDGERMQ_FLAT_MINUTES'] ?? 0.1);
 /** The test fails only beyond this multiple of the target, because the machine may be busy. */

@@ -385,7 +385,7 @@ describe('administration', () => {
       [Op.quotaSet, Op.retentionSet].includes(op as never) ? 'BAD_REQUEST' : undefined;
     for (const args of [
       ['quota', 'set', '--namespace', 'n', '--connections', '3'],
-      ['retention', 'set', 'a b', '--hours', '1', '--max-bytes', '1'],
+      ['retention', 'set', 'a b', '--hours', '1', '--max-bytes', '1MiB'],
       ['transaction', 'show', 'x'],
       ['transaction', 'commit', 'x'],
       ['message', 'query', '--topic', 'orders', '--key', 'k', '--cursor', 'x'],

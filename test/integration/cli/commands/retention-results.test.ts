@@ -2,19 +2,19 @@ import { expect, onTestFinished, test } from 'vitest';
 import { cli } from '../../../unit/cli/run.ts';
 import { TestCluster } from '../../e2e/test-cluster.ts';
 
-test('the retention of results warns of likely mistakes, and shows its default before the first result', async () => {
+test('the retention of results refuses likely mistakes, and shows its default before the first result', async () => {
   const cluster = await TestCluster.start({ retentionBytes: 2 ** 30 }, { groups: 1, replicas: 1 });
   onTestFinished(() => cluster.stop());
   const env = { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() };
-  const warningsOf = async (name: string, hours: string, maxBytes: string) => {
+  const warningsOf = async (name: string, hours: string, maxBytes: string, expected = 0) => {
     const { exit, stderr } = await cli(['retention', 'set', name, '--hours', hours, '--max-bytes', maxBytes], env);
-    expect(exit).toBe(0);
+    expect(exit).toBe(expected);
     return stderr;
   };
 
   for (const name of ['%RESULT%', '%results%', 'RESULTS'])
-    expect(await warningsOf(name, '2400', '8GiB')).toContain('mean %RESULTS%?');
-  expect(await warningsOf('%RESULTS%', '2400', '8')).toContain('Give --max-bytes a unit');
+    expect(await warningsOf(name, '2400', '8GiB', 2)).toContain('mean %RESULTS%?');
+  expect(await warningsOf('%RESULTS%', '2400', '8', 2)).toContain('or a unit, such as 8MiB');
   expect(await warningsOf('%RESULTS%', '1', '8GiB')).toContain('keeps results with its log for 72 h');
   expect(await warningsOf('%RESULTS%', '1', '1')).toBe('');
   expect(await warningsOf('%RESULTS%', '2400', '8GiB')).toBe('');

@@ -20,11 +20,11 @@ describe('a name that does not exist', () => {
   afterAll(() => broker.stop());
 
   test.each([
-    ['dlq list wrokers', 0, 'warning: there is no consumer group wrokers; did you mean workers?\n'],
+    ['dlq list wrokers', 1, 'there is no consumer group wrokers; did you mean workers?\n'],
     ['dlq list nothing-alike --json', 0, 'warning: there is no consumer group nothing-alike\n'],
-    ['dlq replay wrokers --all', 0, 'did you mean workers?'],
+    ['dlq replay wrokers --all', 1, 'did you mean workers?'],
     ['dlq show wrokers a:0', 1, 'did you mean workers?'],
-    ['dlq list workers --topic odrers', 0, 'there is no topic odrers; did you mean orders?'],
+    ['dlq list workers --topic odrers', 1, 'there is no topic odrers; did you mean orders?'],
     ['group describe wrokers', 1, 'did you mean workers?\n`ledgermq group list`'],
     ['group lag wrokers', 1, 'did you mean workers?'],
     ['group delete wrokers', 1, 'did you mean workers?'],
@@ -32,10 +32,21 @@ describe('a name that does not exist', () => {
     ['topic describe odrers', 1, 'did you mean orders?'],
     ['topic delete odrers', 1, 'did you mean orders?'],
     ['message query --topic odrers --key k', 1, 'did you mean orders?'],
-    ['retention set odrers --hours 100 --max-bytes 1GiB', 0, 'did you mean orders?'],
-    ['retention set %DLQ%wrokers --hours 100 --max-bytes 1GiB', 0, 'did you mean workers?'],
+    ['retention set odrers --hours 100 --max-bytes 1GiB', 2, 'did you mean orders?'],
+    ['retention set %DLQ%wrokers --hours 100 --max-bytes 1GiB', 2, 'did you mean workers?'],
+    ['retention backlog keep --topic odrers', 2, 'did you mean orders?'],
+    ['retention set orders --hours 100 --max-bytes 8', 2, 'such as 8MiB'],
   ])('%s', async (line, exit, told) => {
     expect(await ran(line)).toMatchObject({ exit, stderr: expect.stringContaining(told) });
+  });
+
+  test('a misspelt variable does not send a command to another cluster', async () => {
+    expect(
+      await cli(['topic', 'list', '--endpoint', broker.endpoint], { LEDGERMQ_ENDPOINTS: broker.endpoint }),
+    ).toMatchObject({
+      exit: 2,
+      stderr: expect.stringContaining('did you mean LEDGERMQ_ENDPOINT?'),
+    });
   });
 
   test('a group without dead letters gets no warning, also one that only pops', async () => {

@@ -70,6 +70,8 @@ describe('command line: values as people type them', () => {
     ['3 Dec 2026 14:00 CET', 'not a time'],
     ['yesterday', 'yesterday 14:00'],
     ['-5', 'not a time'],
+    ['1970-01-21T18:00:00Z', 'it is a time in 1970'],
+    ['0000003600', 'it is a time in 1970'],
     ['', 'not a time'],
   ])('the time %s is refused, with forms that work', (text, cause) => {
     expect(() => parseTime(text, NOW_MS)).toThrow(cause);
@@ -126,18 +128,16 @@ describe('command line: values as people type them', () => {
     ['paid,refunded', "'paid || refunded'"],
     ['paid; refunded', "'paid || refunded'"],
     ['paid | refunded', 'has no meaning'],
+    ['paid or refunded', "For tags, write 'paid || refunded'"],
+    ['new || paid*', '* is no wildcard within a tag'],
+    ['TAGS = paid', "TAGS = 'paid'"],
+    ["TAGS = 'a' AND TAGS = 'b'", 'The filter matches no message'],
   ])('the filter %s, which can match nothing, is refused', (text, cause) => {
     expect(() => parseFilter(text)).toThrow(cause);
   });
 
-  test.each([
-    ['paid or refunded', 'are used as properties with the value true or false'],
-    ['new || paid*', 'paid* matches only the tag with exactly this text'],
-    ['TAGS = paid', "TAGS = 'paid'"],
-    ["tags = 'paid'", "for the message's own, write TAGS"],
-    ["TAGS = 'a' AND TAGS = 'b'", 'the filter matches no message'],
-  ])('the filter %s is used as it stands, with a warning', (text, warning) => {
-    expect(captured((context) => void filterOption(context)(text))).toContain(warning);
+  test('a user property that is named like a reserved one gets a warning', () => {
+    expect(captured((context) => void filterOption(context)("tags = 'paid'"))).toContain("message's own, write TAGS");
   });
 
   test('an unambiguous filter has no warning', () => {
@@ -147,6 +147,9 @@ describe('command line: values as people type them', () => {
       "TAGS = 'a' OR TAGS = 'b'",
       "amount > 100 and TAGS = 'a'",
       'paid AND amount > 5',
+      "paid = 'true' OR refunded = 'true'",
+      "TAGS = 'paid*'",
+      'kind = TAGS',
     ])
       expect(captured((context) => void filterOption(context)(text))).toBe('');
   });
