@@ -25,7 +25,8 @@ describe('a line of an import', () => {
     ['{"body":"x","systemProperties":{"TAGS":"a"}}', 'use the field tag'],
     ['{"body":"x","msgId":"7"}', 'is not a message id'],
     ['{"body":"x","deliverAtMs":9999999999999}', 'more than ten years ahead'],
-    ['{"body":"x","deliverAtMs":1798761600}', 'neither seconds nor a duration'],
+    ['{"body":"x","deliverAtMs":1798761600}', 'deliverAtMs 1798761600 is a time in 1970'],
+    ['{"body":"x","bornTimeMs":1798761600}', 'bornTimeMs 1798761600 is a time in 1970'],
   ])('%s is refused: %s', (line, reason) => {
     expect(() => parse(line)).toThrow(reason);
   });
@@ -64,7 +65,12 @@ describe('a round of an import', () => {
       [6, 2 ** 33],
     ] as const;
     const batches = encoded(
-      given.map(([id, bornTimeMs]) => ({ queueId: 0, msgId: String(id).padStart(32, '0'), bornTimeMs })),
+      given.map(([id, bornTimeMs]) => ({
+        queueId: 0,
+        msgId: String(id).padStart(32, '0'),
+        bornTimeMs,
+        storeTimeMs: 0,
+      })),
     );
     expect(batches.map((batch) => batch.length)).toEqual([2, 1, 1, 1]);
     expect(batches.flat()).toEqual(given.map((each) => [0, ...each]));
