@@ -1,9 +1,11 @@
 /** Reaches one of two sites for the command `standby`: its archive, and the admin ports of its replicas. */
-import { readFileSync } from 'node:fs';
+
 import { Agent } from 'node:https';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { hostPort } from '../../base/host-port.ts';
+import { decodePem } from '../../base/key-pair.ts';
 import type { BrokerConfig } from '../../config.ts';
+import { readBoundedFile } from '../../io/node/bounded-file.ts';
 import { defaultCas } from '../../io/node/default-cas.ts';
 import { httpCall } from '../../io/node/http-call.ts';
 import { nodeIo } from '../../io/node/io.ts';
@@ -134,11 +136,11 @@ class AdminPorts {
 
 /** As a broker checks its peers. */
 function trustOf({ caFile, tlsCertFile }: BrokerConfig): string[] {
-  return [casOf(caFile), readFileSync(tlsCertFile, 'utf8')];
+  return [casOf(caFile), decodePem(readBoundedFile(tlsCertFile))];
 }
 
 /** @param caFile the setting: empty, PEM text, or the name of a file */
 function casOf(caFile: string): string {
   if (caFile === '') return defaultCas();
-  return caFile.includes('-----BEGIN') ? caFile : readFileSync(caFile, 'utf8');
+  return caFile.includes('-----BEGIN') ? caFile : decodePem(readBoundedFile(caFile));
 }
