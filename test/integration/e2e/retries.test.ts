@@ -113,7 +113,7 @@ describe('retries', () => {
     await consumer.close();
   });
 
-  test('what a batch handler did not acknowledge is sent back, and nothing else', async () => {
+  test('what a batch handler has failed is sent back, and nothing else', async () => {
     await cluster.createTopic('partial', 1);
     const batches: string[][] = [];
     await send('partial', ['a', 'b', 'c', 'd']);
@@ -123,9 +123,9 @@ describe('retries', () => {
       topics: ['partial'],
       consumeFromWhere: 'first',
       consumeMessageBatchMaxSize: 4,
-      batchHandler: (messages, context) => {
+      batchHandler: (messages) => {
         batches.push(messages.map((message) => message.text()));
-        if (messages.length === 4) context.ackIndex = 1;
+        if (messages.length === 4) for (const { fail } of messages.slice(2)) fail(new Error('not yet'));
       },
     });
     await consumer.start();

@@ -39,6 +39,7 @@ const twice = (wrap: Wrap, work: (job: PoppedMessage) => unknown, keepResults: (
     let runs = 0;
     const jobs = cluster.client().jobs('T');
     const handler = wrap((job) => (++runs && work(job)) as undefined, cluster);
+    await jobs.create();
     await jobs.work(handler, { onError() {} });
 
     const outcomes = [];

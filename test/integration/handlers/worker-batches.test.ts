@@ -106,7 +106,7 @@ test('each job of a batch can have another outcome, and onError gets only those 
     await sleep(2_000);
 
     const states = await Promise.all(added.map(async ({ msgId }) => (await jobs.state(msgId as string))?.state));
-    expect(states).toEqual(['retrying', 'postponed', 'deadLetter', 'deadLetter', 'finished']);
+    expect(states).toEqual(['retrying', 'waiting', 'deadLetter', 'deadLetter', 'finished']);
     expect(reports.sort((a, b) => a.localeCompare(b))).toEqual([
       '0: Error: of the call',
       '3: NonRetryableError: its own',

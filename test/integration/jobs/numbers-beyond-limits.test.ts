@@ -41,7 +41,7 @@ const TABLE: [field: string, value: unknown, delayS: number, isReported: boolean
   ['delayLevelWhenNextConsume', Number.NEGATIVE_INFINITY, NEVER, true, ALL],
   ['suspendCurrentQueueTimeMillis', Number.POSITIVE_INFINITY, 30, false, ORDERED],
   ['suspendCurrentQueueTimeMillis', -250, 0, false, ORDERED],
-  ['ackIndex', Number.POSITIVE_INFINITY, NEVER, false, ALL],
+  ['ackIndex', Number.POSITIVE_INFINITY, USUAL_S, false, ALL],
   ['ackIndex', Number.NEGATIVE_INFINITY, USUAL_S, false, ALL],
 ];
 

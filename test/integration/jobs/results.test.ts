@@ -202,7 +202,7 @@ describe('outcome()', () => {
       const jobs = client().jobs('T', KEEP);
       await jobs.work({
         batchWaitMs: 2_000,
-        batchHandler: (all) => Promise.allSettled(all.map(async (job) => job.text().repeat(60_000))),
+        batchHandler: (all) => Promise.all(all.map((job) => job.ack(job.text().repeat(60_000)))),
       });
       const added = await jobs.addMany([{ body: 'a' }, { body: 'b', ttlMs: 1_000 }, { body: 'c' }, { body: 'd' }]);
       const outcomes = await Promise.all(added.map((job) => jobs.outcome(job)));

@@ -162,16 +162,15 @@ describe('a batchHandler', () => {
   const failing = (body: string): Promise<void> => (body === '1' ? Promise.reject(new Error('no')) : Promise.resolve());
   test.each<[string, (bodies: string[], context: JobContext) => unknown, string]>([
     ['throws', () => Promise.reject(new Error('no')), '012'],
-    ['returns single results', (bodies) => Promise.allSettled(bodies.map(failing)), '1'],
+    ['returns a rejection', (bodies) => Promise.allSettled(bodies.map(failing)), '012'],
     [
       'asks for one retry',
       (bodies) => Promise.allSettled(bodies.map((body) => body === '1' && 'RECONSUME_LATER')),
-      '1',
+      '012',
     ],
     ['returns other work that has succeeded', () => Promise.allSettled([failing('0')]), ''],
-    ['returns too few results', () => Promise.allSettled([failing('1')]), '012'],
     ['returns rows with a status', (bodies) => bodies.map((id) => ({ id, status: 'rejected' })), ''],
-    ['sets ackIndex', (_, context) => Object.assign(context, { ackIndex: 0 }), '12'],
+    ['sets ackIndex', (_, context) => Object.assign(context, { ackIndex: 0 }), '012'],
   ])('that %s fails the right jobs', (_, result, failed) =>
     scenario(async (cluster, mails, app) => {
       await mails.addMany(numbered(3, { orderingKey: 'k' }));

@@ -223,8 +223,8 @@ describe('batches and how far they came', () => {
   test.each([
     ['returns, all is done', null, false, 0],
     ['throws, nothing is done', null, true, 5],
-    ['returns with ackIndex 1: the other three come again', 1, false, 3],
-    ['throws with ackIndex 1: the other three come again', 1, true, 3],
+    ['returns with ackIndex 1: all come again', 1, false, 5],
+    ['throws with ackIndex 4: all come again', 4, true, 5],
     ['returns with ackIndex −1: all come again', -1, false, 5],
     ['an ackIndex past the end is the end', 99, false, 0],
   ] as const)('%s', async (_what, ackIndex, throws, again) => {
@@ -245,7 +245,7 @@ describe('batches and how far they came', () => {
     await clock.run(2_000);
     expect(calls.slice(1)).toEqual(again === 0 ? [] : [{ offsets: dense(again, 5 - again), reconsumeTimes: 1 }]);
     expect(only.doneOffset).toBe(5);
-    expect(errors).toHaveLength(throws ? 1 : 0);
+    expect(errors).toHaveLength(again === 0 ? 0 : 1);
   });
 
   test('what was set on a context for one call does not reach the next', async () => {
@@ -277,8 +277,9 @@ describe('batches and how far they came', () => {
         batchHandler: (messages, context) => {
           handled.push(...messages.map(({ offset }) => offset));
           if (messages[0]?.offset !== 0) return;
-          context.ackIndex = 0;
+          void messages[0].ack();
           context.delayLevelWhenNextConsume = 4;
+          throw 'half way';
         },
       },
       {
@@ -291,9 +292,9 @@ describe('batches and how far they came', () => {
     );
     const only = queue(0, 6);
     await clock.run(1);
-    expect(given).toMatchObject([{ attempts: 1, delayLevel: 4, error: null }]);
+    expect(given).toMatchObject([{ attempts: 1, delayLevel: 4, error: 'half way' }]);
     expect(given[0]?.messages.map(({ offset }) => offset)).toEqual([1, 2]);
-    expect(errors).toMatchObject([{ code: 'NOT_LEADER' }]);
+    expect(errors).toMatchObject(['half way', { code: 'NOT_LEADER' }]);
     expect(only.doneOffset).toBe(1);
     await clock.run(60_000);
     // The handler succeeds the second time, so nothing is sent back again.
