@@ -4,6 +4,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import manifest from '../../../package.json' with { type: 'json' };
+import { lowestVersionOf } from './peers.ts';
 import { Project } from './projects.ts';
 import { ROOT } from './ten-lines.ts';
 
@@ -16,7 +17,7 @@ const GUIDE = /^```ts\n([\s\S]*?)^```/m.exec(
 
 /** Each supported major version, with the kinds of module that are run with it. */
 export const NEST_VERSIONS = [
-  { common: '10.4.22', core: '10.4.22', kinds: ['cjs'] },
+  { common: lowestVersionOf('@nestjs/common'), core: lowestVersionOf('@nestjs/core'), kinds: ['cjs'] },
   { common: '11.2.14', core: '11.2.14', kinds: ['cjs'] },
   { common: devDependencies['@nestjs/common'], core: devDependencies['@nestjs/core'], kinds: ['cjs', 'mjs'] },
 ] as const;
@@ -33,8 +34,9 @@ export async function nestProject(
   tarball: string,
   { common, core, kinds }: (typeof NEST_VERSIONS)[number],
 ): Promise<Project> {
-  const { rxjs, zod, 'reflect-metadata': reflect } = devDependencies;
-  const dependencies = { '@nestjs/common': common, '@nestjs/core': core, 'reflect-metadata': reflect, rxjs, zod };
+  const { rxjs, zod } = devDependencies;
+  // npm adds the version of reflect-metadata that this Nest asks for.
+  const dependencies = { '@nestjs/common': common, '@nestjs/core': core, rxjs, zod };
   const project = new Project(dir, { dependencies });
   await project.install(tarball);
   const files = kinds.map((kind) => {
