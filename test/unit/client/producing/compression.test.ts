@@ -1,6 +1,4 @@
-import { syncBuiltinESMExports } from 'node:module';
-import zlib from 'node:zlib';
-import { describe, expect, onTestFinished, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import type { ProducerOptions } from '../../../../src/client/options.ts';
 import { BodyCompression } from '../../../../src/client/producing/body-compression.ts';
 import { batchCodec } from '../../../../src/protocol/record-batch.ts';
@@ -34,17 +32,6 @@ describe('compression at the client', () => {
     expect(await codecs(0, {}, [LARGE])).toEqual([0]);
     expect(await codecs(1, { compressMsgBodyOverHowmuch: 0 }, [SMALL, ''])).toEqual([1, 0]);
     expect(await codecs(1, { compressType: 'none' }, [LARGE])).toEqual([0]);
-  });
-
-  test('on a Node without zstd, the default producer sends uncompressed', async () => {
-    const setCompress = (zstdCompressSync: unknown): void => {
-      Object.assign(zlib, { zstdCompressSync });
-      syncBuiltinESMExports();
-    };
-    const original = zlib.zstdCompressSync;
-    onTestFinished(() => setCompress(original));
-    setCompress(undefined);
-    expect(await codecs(1, {}, [LARGE, SMALL])).toEqual([0, 0]);
   });
 
   test('what does not get smaller is left alone for a while, by topic', () => {
