@@ -14,6 +14,8 @@ const MAX_SLEW = 0.05;
 const CORRECTION_MS = 1_000;
 /** Log time jumps forwards only when the clocks have been ahead of it for this long. */
 const SETTLED_MS = 5_000;
+/** After this replica's clock has jumped, its peers' clocks are heard within this time. They may have jumped, too. */
+const HEARING_MS = 1_000;
 /**
  * Speed of log time while the clocks are behind it, as a part of real time. If it stood still, everything delayed would
  * wait until the clocks have caught up.
@@ -52,6 +54,9 @@ export class LogClock {
   #lastMs = 0;
   /** When log time fell behind the clocks by more than drift, monotonic ms; null: it is not behind. */
   #behindSinceMs: number | null = null;
+  /** The own wall clock minus the monotonic one, and when that last rose by more than drift. */
+  #ownOffsetMs = 0;
+  #jumpedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -148,6 +153,7 @@ export class LogClock {
     this.#baseMonotonicMs = this.#clock.monotonicMs();
     this.#baseLogMs = this.startMs(lastLogTimeMs);
     this.#lastMs = this.#baseLogMs;
+    this.#ownOffsetMs = this.#clock.wallMs() - this.#baseMonotonicMs;
     this.#behindSinceMs = null;
   }
 
@@ -161,7 +167,21 @@ export class LogClock {
     return this.#lastMs;
   }
 
+  /**
+   * Whether log time may jump forwards within seconds, as after the machines have slept. A duration that began now would
+   * be shortened by that step.
+   */
+  isStepPending(): boolean {
+    const monotonic = this.#clock.monotonicMs();
+    this.#rebase(monotonic);
+    return this.#behindSinceMs !== null || monotonic - this.#jumpedAtMs < HEARING_MS;
+  }
+
   #rebase(monotonic: number): void {
+    const ownOffsetMs = this.#clock.wallMs() - monotonic;
+    if (ownOffsetMs - this.#ownOffsetMs > CORRECTION_MS) this.#jumpedAtMs = monotonic;
+    this.#ownOffsetMs = ownOffsetMs;
+
     const elapsed = monotonic - this.#baseMonotonicMs;
     this.#baseLogMs += elapsed;
     this.#baseLogMs += this.#correction(-this.#aheadMs(), elapsed, monotonic);

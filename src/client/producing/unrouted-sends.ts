@@ -12,12 +12,12 @@ export interface UnroutedSend {
 }
 
 /**
- * Sends that wait for the route of their topic, in order, each until its own delivery deadline. The producer's buffer
- * limits their number.
+ * Sends that wait for the route of their topic or for the brokers' time, in order, each until its own delivery deadline.
+ * The producer's buffer limits their number.
  */
 export class UnroutedSends {
   readonly #clock: Clock;
-  readonly #router: Pick<Router, 'findToSend'>;
+  readonly #router: Pick<Router, 'findToSend' | 'refreshTimes'>;
   readonly #topic: string;
   readonly #deliveryTimeoutMs: number;
   /** Called before the sends are settled. false: the topic was not found, and no send waits for it any more. */
@@ -26,7 +26,7 @@ export class UnroutedSends {
 
   constructor(
     clock: Clock,
-    router: Pick<Router, 'findToSend'>,
+    router: Pick<Router, 'findToSend' | 'refreshTimes'>,
     topic: string,
     deliveryTimeoutMs: number,
     ended: (found: boolean) => void,
@@ -52,8 +52,10 @@ export class UnroutedSends {
     // Search for a minimum time, even if the next deadline is only a few ms away: searches follow each other without a
     // pause.
     const leastMs = Math.min(LEAST_SEARCH_MS, this.#deliveryTimeoutMs);
+    const leftMs = (): number => Math.max(leastMs, calledAt + this.#deliveryTimeoutMs - this.#clock.monotonicMs());
     this.#router
-      .findToSend(this.#topic, Math.max(leastMs, calledAt + this.#deliveryTimeoutMs - this.#clock.monotonicMs()))
+      .findToSend(this.#topic, leftMs())
+      .then(() => this.#router.refreshTimes(leftMs()))
       .then(
         () => this.#wake(null),
         (error: unknown) => this.#wake(asLedgerError(error)),

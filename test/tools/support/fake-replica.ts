@@ -47,7 +47,7 @@ export class FakeReplica implements ReplicaApi {
   diskShare = 1;
   /** How far log time is ahead of the clocks. */
   aheadMs = 0;
-  readonly clocks = { aheadMs: (): number => this.aheadMs };
+  readonly clocks = { aheadMs: (): number => this.aheadMs, isStepPending: (): boolean => this.aheadMs < -1_000 };
   #beforeClose: (() => void)[] = [];
   #whenInSync: ((ok: boolean) => void)[] = [];
 

@@ -11,7 +11,16 @@ import { SeededRandom } from './scripted-broker.ts';
 /** The part of a Router that a producer uses. */
 type Routes = Pick<
   Router,
-  'topic' | 'findToSend' | 'isGone' | 'leader' | 'term' | 'suspect' | 'onChange' | 'noLeader' | 'finalDenial'
+  | 'topic'
+  | 'findToSend'
+  | 'refreshTimes'
+  | 'isGone'
+  | 'leader'
+  | 'term'
+  | 'suspect'
+  | 'onChange'
+  | 'noLeader'
+  | 'finalDenial'
 >;
 
 /** The part of a Link that a test provides for the leader of a broker group. */
@@ -40,6 +49,7 @@ export function producerTo(
   const router: Routes = {
     topic: (name) => (name === unrouted ? undefined : known),
     findToSend: (name) => (name === unrouted ? new Promise(() => undefined) : Promise.resolve(known)),
+    refreshTimes: () => Promise.resolve(),
     leader: (brokerName) => leaders.get(brokerName) as unknown as Link,
     isGone,
     term: () => 1,

@@ -6,7 +6,7 @@ const FIRST: TimeSample = { brokerName: 'a', logTimeMs: 50_000, isEstimated: fal
 
 /** @returns the time of a broker group at the monotonic time 10,002 */
 function timeAfter(samples: readonly Partial<TimeSample>[], brokerName = 'a'): number | null {
-  const times = new LogTimes({ monotonicMs: () => 10_002 });
+  const times = new LogTimes({ monotonicMs: () => 10_002, wallMs: () => 0 });
   for (const sample of samples) times.add({ ...FIRST, ...sample });
   return times.nowMs(brokerName);
 }
@@ -34,4 +34,17 @@ test('a follower counts only until a leader has answered', () => {
 test('each broker group has its own time, and one that has told none gets that of another', () => {
   const samples = [{}, { brokerName: 'b', logTimeMs: 70_000 }];
   expect(['a', 'b', 'c'].map((brokerName) => timeAfter(samples, brokerName))).toEqual([60_000, 80_000, 60_000]);
+});
+
+test('after a sleep the times are outdated, until any answer replaces them all', () => {
+  let wallMs = 0;
+  const times = new LogTimes({ monotonicMs: () => 10_002, wallMs: () => wallMs });
+  for (const brokerName of ['a', 'b']) times.add({ ...FIRST, brokerName });
+  expect(times.isOutdated).toBe(false);
+
+  wallMs += HOUR_MS;
+  expect([times.isOutdated, times.nowMs('a')]).toEqual([true, 60_000]);
+
+  times.add({ ...FIRST, logTimeMs: 50_000 + HOUR_MS, isEstimated: true });
+  expect([times.isOutdated, times.nowMs('a'), times.nowMs('b')]).toEqual([false, 60_000 + HOUR_MS, 60_000 + HOUR_MS]);
 });

@@ -127,6 +127,27 @@ describe('log time', () => {
     expect(Math.abs(log.nowMs() - clock.wallMs())).toBeLessThan(10);
   });
 
+  test.each([
+    ['until log time has followed, if all clocks jump', 8 * HOUR_MS, 5_500],
+    ['until the peers are heard, if only the own clock jumps', 0, 1_000],
+  ])('a step is pending %s', (_title, ofPeersMs, pendingMs) => {
+    const clock = handClock(10_000_000);
+    const log = new LogClock(clock);
+    for (const peer of [2, 3]) log.heard(peer, clock.wallMs());
+    log.lead(0);
+    expect(log.isStepPending()).toBe(false);
+
+    clock.jump(8 * HOUR_MS);
+    let passedMs = 0;
+    for (; log.isStepPending(); passedMs += 500) {
+      clock.advance(500);
+      for (const peer of [2, 3]) log.heard(peer, clock.wallMs() - 8 * HOUR_MS + ofPeersMs);
+    }
+
+    expect(passedMs).toBe(pendingMs);
+    expect(log.aheadMs()).toBe(0);
+  });
+
   test("a majority's clocks are set back: log time goes on at half speed until they have caught up, and says by how much it is ahead", () => {
     const clock = handClock(10 * HOUR_MS);
     const log = new LogClock(clock);
