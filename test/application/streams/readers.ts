@@ -64,7 +64,10 @@ async function start(worker: Worker, reader: Reader): Promise<void> {
   if (reader.kind !== 'loop') return consumer.start();
 
   const loop = async (): Promise<void> => {
-    for await (const message of consumer) await handle(worker, reader, message);
+    for await (const message of consumer) {
+      await handle(worker, reader, message);
+      await message.ack();
+    }
   };
   // A rejection is unhandled, and so ends the run.
   void loop();

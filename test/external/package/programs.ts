@@ -19,8 +19,10 @@ async function main() {
   for (const compressType of ['none', 'zstd']) await client.producer({ compressType }).send({ topic, body, orderingKey: 'k' });
   const offsets = { messageModel: 'broadcasting', instanceName: 'one', offsetStore: new FileOffsetStore('offsets') };
   const texts = [];
-  for await (const message of client.consumer({ group: topic, topics: [topic], consumeFromWhere: 'first', ...offsets }))
+  for await (const message of client.consumer({ group: topic, topics: [topic], consumeFromWhere: 'first', ...offsets })) {
+    await message.ack();
     if (texts.push(message.text()) === 2) break;
+  }
   await client.close();
   console.log(texts.filter((text) => text === body).length + ' intact');
 }
@@ -62,8 +64,10 @@ test('sends and receives', async () => {
   for (const body of bodies) await producer.send({ topic: 'orders', body, properties: { kind: 'test' } });
   await expect(producer.send({ topic: 'no such name', body: '' })).rejects.toBeInstanceOf(LedgerError);
   const texts = [];
-  for await (const message of client.consumer({ group: 'billing', topics: ['orders'], consumeFromWhere: 'first' }))
+  for await (const message of client.consumer({ group: 'billing', topics: ['orders'], consumeFromWhere: 'first' })) {
+    await message.ack();
     if (texts.push(message.text()) === bodies.length) break;
+  }
   expect(texts).toStrictEqual(['text', 'b'.repeat(9000), 'bytes']);
   await client.close();
   await broker.stop();

@@ -73,7 +73,10 @@ const WITH_HANDLER: Readonly<Record<string, Start>> = {
 };
 const loop: Start = async (client, options, handler) => {
   void (async () => {
-    for await (const message of client.consumer(options)) handler(message);
+    for await (const message of client.consumer(options)) {
+      handler(message);
+      await message.ack();
+    }
   })();
 };
 const ALL: Readonly<Record<string, Start>> = {

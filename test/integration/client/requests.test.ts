@@ -61,7 +61,10 @@ const REPLIERS: Readonly<Record<string, (place: Place) => Promise<unknown>>> = {
     ).start(),
   'a loop': async (place) => {
     let left = 3;
-    for await (const message of closing(client.consumer(place))) if ((await upper(message)) && --left === 0) break;
+    for await (const message of closing(client.consumer(place))) {
+      if ((await upper(message)) && --left === 0) break;
+      await message.ack();
+    }
   },
   'pop()': async (place) => {
     const consumer = closing(client.popConsumer(place));

@@ -41,7 +41,10 @@ function closing<C extends { close(): Promise<void> }>(consumer: C): C {
 }
 
 async function iterate(options: Options, take: Take): Promise<void> {
-  for await (const message of closing(client.consumer(options))) take(message);
+  for await (const message of closing(client.consumer(options))) {
+    take(message);
+    await message.ack();
+  }
 }
 
 async function popByHand(options: Options, take: Take): Promise<void> {

@@ -220,6 +220,7 @@ describe('delivery', () => {
     for await (const message of loop) {
       iterated.push(message.text());
       if (iterated.length === 1_000) break;
+      await message.ack();
     }
     await loop.close();
     expect(iterated).toEqual(numbered(1_000));

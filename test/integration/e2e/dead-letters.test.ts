@@ -211,7 +211,10 @@ describe('dead letters', () => {
       });
       await consumer.start();
       const loop = async (): Promise<void> => {
-        for await (const message of consumer) handled.push(message.text());
+        for await (const message of consumer) {
+          handled.push(message.text());
+          await message.ack();
+        }
       };
       const looped = form === 'loop' ? loop() : undefined;
       await until(

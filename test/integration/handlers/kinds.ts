@@ -76,7 +76,10 @@ function stream(shape: 'single' | 'batch' | 'loop', mode?: 'ordered' | 'broadcas
       // As in a program that enters its loop again after an exception. A loop has no context.
       const loop = async (): Promise<void> => {
         try {
-          for await (const message of consumer) await call([message], {} as ConsumeContext);
+          for await (const message of consumer) {
+            await call([message], {} as ConsumeContext);
+            await message.ack();
+          }
         } catch {
           return loop();
         }

@@ -22,6 +22,7 @@ test('three real replicas deliver every acknowledged message in order after kill
   const received: string[] = [];
   for await (const message of client.consumer({ group: 'billing', topics: ['orders'], consumeFromWhere: 'first' })) {
     if (received.push(message.text()) === 200) break;
+    await message.ack();
   }
   expect(received).toEqual(numbered(200));
   await cluster.local.restart(leader);

@@ -3,6 +3,7 @@ import { ClientCore } from '../../../src/client/client-core.ts';
 import type { Consumer } from '../../../src/client/consuming/consumer.ts';
 import { consumerSettings } from '../../../src/client/consuming/consumer-settings.ts';
 import { HandlerRunner } from '../../../src/client/consuming/delivery/handler-runner.ts';
+import { LoopStep } from '../../../src/client/consuming/delivery/loops.ts';
 import { ProcessQueue } from '../../../src/client/consuming/process-queue.ts';
 import type { LedgerClient } from '../../../src/client/ledger-client.ts';
 import { ReceivedBatch } from '../../../src/client/message.ts';
@@ -295,7 +296,7 @@ describe('consumer', () => {
     queue.add(new ReceivedBatch(makeBatch({ count: 600 }), AT, 0, 1));
     runner.offer(queue);
     let taken = 0;
-    while (!(runner.loops.next({ held: [] }) instanceof Promise)) taken += 1;
+    while (!(runner.loops.next(new LoopStep(runner.loops)) instanceof Promise)) taken += 1;
     expect(taken).toBe(256);
   });
 
@@ -328,7 +329,7 @@ describe('consumer', () => {
       queue.add(new ReceivedBatch(makeBatch({ count: 600 }), AT, 0, 1));
       runner.offer(queue);
       deferred.shift()?.();
-      if (work === 'loop') while (!(runner.loops.next({ held: [] }) instanceof Promise)) busy();
+      if (work === 'loop') while (!(runner.loops.next(new LoopStep(runner.loops)) instanceof Promise)) busy();
       // Another turn is scheduled for the remaining messages.
       expect(deferred.length).toBeGreaterThan(0);
       return calls;

@@ -213,23 +213,25 @@ describe('tracing', () => {
     expect(spans.named('receive t').map(parentOf)).toEqual(spans.named('send t').map(idOf));
   });
 
-  test('a loop over messages: a span from when it has one until it comes back or is left', async () => {
+  test('a loop over messages: a span from when it has one until the message has an outcome or the loop is left', async () => {
     const { group, client } = setup();
     const producer = client.producer();
-    for (const body of ['a', 'b']) void producer.send({ topic: 't', body });
+    for (const body of ['a', 'b', 'c']) void producer.send({ topic: 't', body });
     await group.clock.run(100);
-    const consumer = client.consumer({ group: 'cg', topics: ['t'] });
+    const consumer = client.consumer({ group: 'cg', topics: ['t'], onError: () => {} });
     const seen: ReceivedMessage[] = [];
     const loop = (async () => {
       for await (const message of consumer) {
         seen.push(message);
         expect(spans.named('process t')).toHaveLength(seen.length - 1);
-        if (seen.length === 2) break;
+        if (seen.length === 3) break;
+        if (seen.length === 2) message.fail(new Error('no'));
+        else await message.ack();
       }
     })();
     await group.clock.run(1_000);
     await loop;
-    expect(spans.named('process t')).toHaveLength(2);
+    expect(spans.named('process t').map(({ status }) => status.message)).toEqual([undefined, 'no', undefined]);
   });
 
   test('refused and unanswered sends end with their error, one-way ones when they have left; BUSY too', async () => {

@@ -7,10 +7,6 @@ import type { ProcessQueue } from '../process-queue.ts';
 export class ByQueue<T> {
   readonly #queues = new Map<ProcessQueue, T[]>();
 
-  get isEmpty(): boolean {
-    return this.#queues.size === 0;
-  }
-
   add(queue: ProcessQueue, item: T): void {
     const items = this.#queues.get(queue);
     if (items !== undefined) {
@@ -19,18 +15,6 @@ export class ByQueue<T> {
     }
     this.#dropLost();
     if (queue.state !== 'lost') this.#queues.set(queue, [item]);
-  }
-
-  /** Removes and returns the oldest item of the first queue that may be served; null if there is none. */
-  take(mayServe: (queue: ProcessQueue) => boolean): T | null {
-    this.#dropLost();
-    for (const [queue, items] of this.#queues) {
-      if (!mayServe(queue)) continue;
-      const item = items.shift() as T;
-      if (items.length === 0) this.#queues.delete(queue);
-      return item;
-    }
-    return null;
   }
 
   takeAll(): readonly T[] {

@@ -1,21 +1,33 @@
+import { verdictOnFailure } from '../../attempts/verdict.ts';
 import type { ReceivedMessage } from '../../message.ts';
-import type { ConsumerSettings } from '../consumer-settings.ts';
-import type { ProcessQueue } from '../process-queue.ts';
 import type { Admission } from './admission.ts';
 import type { Attempt } from './attempt.ts';
-import { ByQueue } from './by-queue.ts';
 import type { Outcomes } from './outcomes.ts';
 import type { WaitingAttempts } from './waiting-attempts.ts';
 
-/** A `for await` loop over the consumer. */
-export interface MessageLoop {
-  /** One for each message that the loop has received and neither acknowledged nor left, in the order of delivery. */
-  readonly held: Attempt[];
-}
+/** @param failure null unless the program has called fail() */
+export type StepListener = (failure: PromiseRejectedResult | null) => void;
 
-interface Waiter {
-  readonly loop: MessageLoop;
-  readonly resolve: (message: ReceivedMessage | null) => void;
+/** One pass of a `for await` loop: from its call of next() until the message has an outcome, or the loop is left. */
+export class LoopStep {
+  /** Those of its consumer. */
+  readonly loops: Loops;
+  /** Has one message. null while the step waits for it, and when the step is over. */
+  attempt: Attempt | null = null;
+  isOver = false;
+  onEnd: StepListener | null = null;
+
+  constructor(loops: Loops) {
+    this.loops = loops;
+  }
+
+  /** Safe to repeat. */
+  end(failure: PromiseRejectedResult | null = null): void {
+    this.onEnd?.(failure);
+    this.onEnd = null;
+    this.attempt = null;
+    this.isOver = true;
+  }
 }
 
 export interface LoopPorts {
@@ -26,29 +38,28 @@ export interface LoopPorts {
   isAllowed(): boolean;
   /** Counts a message. @returns false if it must wait for the next turn of the event loop */
   fitsInTurn(): boolean;
-  /** @returns the next admitted message of any queue that the loop may have; null if there is none */
-  takeFresh(loop: MessageLoop): Attempt | null;
+  /** @returns the next admitted message of any queue; null if there is none */
+  takeFresh(): Attempt | null;
   /** Has serve() called in the next turn. */
   schedule(): void;
 }
 
-/** Gives messages to the loops of a consumer that has no handler. */
+/** Gives messages to the loops of a consumer that has no handler, and passes their outcomes on. */
 export class Loops {
-  readonly #settings: Pick<ConsumerSettings, 'ordered'>;
   readonly #ports: LoopPorts;
-  #waiters: Waiter[] = [];
-  /** Messages that a loop has left, or whose wait is over. The next loop that asks gets them first. */
-  readonly #again = new ByQueue<Attempt>();
+  /** The steps that wait for a message, oldest first. */
+  readonly #waiters = new Map<LoopStep, (message: ReceivedMessage | null) => void>();
+  /** Their loops have ended. The program can still give them an outcome, until a loop asks for a message. */
+  readonly #left: Attempt[] = [];
   #wasLeft = false;
   #isClosed = false;
 
-  constructor(settings: Pick<ConsumerSettings, 'ordered'>, ports: LoopPorts) {
-    this.#settings = settings;
+  constructor(ports: LoopPorts) {
     this.#ports = ports;
   }
 
   get isAnyWaiting(): boolean {
-    return this.#waiters.length > 0;
+    return this.#waiters.size > 0;
   }
 
   /** A loop has ended, and none has asked for a message since. */
@@ -56,93 +67,96 @@ export class Loops {
     return this.#wasLeft && !this.isAnyWaiting;
   }
 
-  /** @returns the next message, which is added to `loop.held`; null when the consumer closes, or the loop was left */
-  next(loop: MessageLoop): ReceivedMessage | null | Promise<ReceivedMessage | null> {
+  /** @returns the message of the step; null when the consumer closes, or the loop is left */
+  next(step: LoopStep): ReceivedMessage | null | Promise<ReceivedMessage | null> {
     if (this.#isClosed) return null;
+
     this.#wasLeft = false;
-    const mayTake = this.#waiters.length === 0 && this.#ports.fitsInTurn() && this.#ports.isAllowed();
-    return (mayTake ? this.#take(loop) : null) ?? this.#wait(loop);
+    const mayTake = !this.isAnyWaiting && this.#ports.fitsInTurn() && this.#ports.isAllowed();
+    return (mayTake ? this.#take(step) : null) ?? this.#wait(step);
   }
 
-  /** The loop has asked for another message, so its oldest one is processed. */
-  acknowledge(loop: MessageLoop): void {
-    const { queue, messages } = loop.held.shift() as Attempt;
-    this.#ports.outcomes.finish(queue, messages);
-  }
-
-  /** The loop has ended. Its messages are not processed, and go to the next loop that asks. */
-  leave(loop: MessageLoop): void {
+  /** The loop of this step has ended. A message without an outcome goes to the next loop that asks. */
+  leave(step: LoopStep): void {
+    const { attempt } = step;
     this.#wasLeft = true;
-    for (const waiter of this.#waiters) if (waiter.loop === loop) waiter.resolve(null);
-    this.#waiters = this.#waiters.filter((waiter) => waiter.loop !== loop);
-    for (const attempt of loop.held.splice(0)) this.#ports.waiting.addLeft(attempt);
+    this.#answer(step, null);
+    step.end();
+    if (attempt === null) return;
+
+    attempt.queue.rest(attempt.messages);
+    this.#left.push(attempt);
+    this.#ports.schedule();
   }
 
   serve(): void {
-    this.#collectDue();
-    for (let at = 0; at < this.#waiters.length && this.#ports.isAllowed(); ) {
-      const { loop, resolve } = this.#waiters[at] as Waiter;
-      const message = this.#take(loop);
-      if (message !== null) {
-        this.#waiters.splice(at, 1);
-        resolve(message);
-      } else if (this.#settings.ordered) at += 1;
-      else return;
+    for (const step of this.#waiters.keys()) {
+      const message = this.#ports.isAllowed() ? this.#take(step) : null;
+      if (message === null) return;
+      this.#answer(step, message);
     }
   }
 
   close(): void {
     this.#isClosed = true;
-    for (const { resolve } of this.#waiters.splice(0)) resolve(null);
+    for (const step of this.#waiters.keys()) this.#answer(step, null);
   }
 
-  #wait(loop: MessageLoop): Promise<ReceivedMessage | null> {
+  #wait(step: LoopStep): Promise<ReceivedMessage | null> {
     return new Promise((resolve) => {
-      this.#waiters.push({ loop, resolve });
+      this.#waiters.set(step, resolve);
       this.#ports.schedule();
     });
   }
 
-  #take(loop: MessageLoop): ReceivedMessage | null {
-    const attempt = this.#takeAgain(loop) ?? this.#ports.takeFresh(loop);
-    if (attempt === null) return null;
-    loop.held.push(attempt);
-    return attempt.messages[0] as ReceivedMessage;
+  #answer(step: LoopStep, message: ReceivedMessage | null): void {
+    this.#waiters.get(step)?.(message);
+    this.#waiters.delete(step);
   }
 
-  #takeAgain(loop: MessageLoop): Attempt | null {
-    if (this.#ports.waiting.hasDue) this.#collectDue();
-    if (this.#again.isEmpty || this.#ports.waiting.areHeld) return null;
+  #take(step: LoopStep): ReceivedMessage | null {
+    if (this.#left.length > 0) this.#takeBackLeft();
+    const attempt = this.#takeWaiting() ?? this.#ports.takeFresh();
+    if (attempt === null) return null;
 
-    const mayServe = (queue: ProcessQueue): boolean => this.#mayHave(loop, queue);
-    for (let attempt = this.#again.take(mayServe); attempt !== null; attempt = this.#again.take(mayServe)) {
-      if (this.#admit(attempt) !== null) return attempt;
+    const message = attempt.messages[0] as ReceivedMessage;
+    step.attempt = attempt;
+    message.handOver((_, failure) => {
+      step.end(failure);
+      this.#settle(attempt, failure);
+    });
+    return message;
+  }
+
+  #takeBackLeft(): void {
+    for (const attempt of this.#left.splice(0)) {
+      const message = attempt.messages[0] as ReceivedMessage;
+      if (message.hasOwnOutcome) continue;
+
+      message.conclude(false);
+      this.#ports.waiting.addLeft(attempt);
+    }
+  }
+
+  /** Only undecodable messages wait in attempts of several, and those are never admitted. */
+  #takeWaiting(): Attempt | null {
+    const { waiting, admission } = this.#ports;
+    for (let attempt = waiting.take(); attempt !== null; attempt = waiting.take()) {
+      const admitted = admission.admit(attempt);
+      if (admitted !== null) return admitted;
     }
     return null;
   }
 
-  /**
-   * Undecodable messages need no loop: their admission sends them to the dead letters. All other attempts have one
-   * message.
-   */
-  #collectDue(): void {
-    for (const attempt of this.#ports.waiting.takeAll()) {
-      if (attempt.messages[0]?.decodable) this.#again.add(attempt.queue, attempt);
-      else this.#admit(attempt);
+  #settle(attempt: Attempt, failure: PromiseRejectedResult | null): void {
+    const { queue, messages } = attempt;
+    if (failure === null) {
+      this.#ports.outcomes.finish(queue, messages);
+      return;
     }
-  }
 
-  #admit(attempt: Attempt): Attempt | null {
-    attempt.queue.due(attempt.messages);
-    return this.#ports.admission.admit(attempt);
-  }
-
-  /**
-   * Messages of a revoking queue stay until it is lost or kept. With `ordered`, only one loop at a time has messages of
-   * a queue.
-   */
-  #mayHave({ held }: MessageLoop, queue: ProcessQueue): boolean {
-    if (queue.state !== 'active') return false;
-    return !this.#settings.ordered || !queue.busy || held.some((attempt) => attempt.queue === queue);
+    // A message that was left rests, but close() must wait while it is sent back.
+    queue.due(messages);
+    this.#ports.outcomes.settle(attempt, [verdictOnFailure(failure)]);
   }
 }

@@ -62,6 +62,7 @@ async function stored(topic: string, count: number): Promise<string[]> {
   for await (const message of native.consumer({ group: topic, topics: [topic], consumeFromWhere: 'first' })) {
     texts.push(message.text());
     if (texts.length === count) break;
+    await message.ack();
   }
   return texts;
 }

@@ -51,7 +51,10 @@ describe('metrics of a server', () => {
     );
     const consumer = client.consumer({ group: 'billing', topics: ['orders'], consumeFromWhere: 'first' });
     let consumed = 0;
-    for await (const _ of consumer) if (++consumed === 100) break;
+    for await (const message of consumer) {
+      if (++consumed === 100) break;
+      await message.ack();
+    }
     await consumer.close();
 
     const pages = await Promise.all([1, 2, 3].map((id) => group.get(id, '/metrics').then(({ text }) => text)));

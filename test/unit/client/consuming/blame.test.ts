@@ -35,7 +35,11 @@ async function takeOver(
   }
   void consumer.start().then(async () => {
     await new Promise<void>((resolve) => group.clock.setTimer(loopAfterMs, resolve));
-    if (kind === 'loop') for await (const message of consumer) handler(message);
+    if (kind !== 'loop') return;
+    for await (const message of consumer) {
+      handler(message);
+      await message.ack();
+    }
   });
   await group.clock.run(15_000);
   const sentBack = group.requests.flatMap(({ op, body }) =>

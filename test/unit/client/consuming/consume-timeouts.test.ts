@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { consumerSettings } from '../../../../src/client/consuming/consumer-settings.ts';
 import { HandlerRunner } from '../../../../src/client/consuming/delivery/handler-runner.ts';
+import { LoopStep } from '../../../../src/client/consuming/delivery/loops.ts';
 import type { FailedMessages, FailureSeams } from '../../../../src/client/consuming/failed-messages.ts';
 import { messageFilter } from '../../../../src/client/consuming/message-filter.ts';
 import { ProcessQueue } from '../../../../src/client/consuming/process-queue.ts';
@@ -234,7 +235,7 @@ describe('what cannot be decoded', () => {
           bytes,
           filter,
         );
-        if (handler === undefined) void runner.loops.next({ held: [] });
+        if (handler === undefined) void runner.loops.next(new LoopStep(runner.loops));
         await clock.run(10);
         expect(given).toMatchObject([{ delayLevel: -1, attempts: 1 }]);
         expect(given[0]?.messages.map(({ offset }) => offset).slice(0, 3)).toEqual(
@@ -250,12 +251,13 @@ describe('what cannot be decoded', () => {
   test('nor does a loop meet it; while nobody takes it, its offset stays', async () => {
     let taking = false;
     const { clock, queue, runner } = bench({}, { sendBack: ({ messages }) => (taking ? messages : []) }, mixed());
-    const loop = { held: [] };
-    const first = (await runner.loops.next(loop)) as ReceivedMessage;
-    runner.loops.acknowledge(loop);
-    const next = (await runner.loops.next(loop)) as ReceivedMessage;
-    expect([first.offset, next.offset]).toEqual([0, 2]);
-    runner.loops.acknowledge(loop);
+    const ask = () => runner.loops.next(new LoopStep(runner.loops));
+    for (const offset of [0, 2]) {
+      const message = (await ask()) as ReceivedMessage;
+      expect(message.offset).toBe(offset);
+      await message.ack();
+    }
+    void ask();
     await clock.run(1_000);
     expect(queue.doneOffset).toBe(1);
     taking = true;

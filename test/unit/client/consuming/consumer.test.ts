@@ -159,7 +159,7 @@ describe('push consumer', () => {
     expect(group.committed.get(0)).toBe(2);
   });
 
-  test('for await acknowledges when the loop comes back, and not a message it was left on', async () => {
+  test('a loop commits what it has acknowledged, and not the message that it was left on', async () => {
     const { group, produce, consumer } = await setup(assignment(1, [{ queueId: 0, committedOffset: 0 }]));
     const iterated = await consumer({});
     await produce(numbered(3));
@@ -168,6 +168,7 @@ describe('push consumer', () => {
       for await (const message of iterated) {
         seen.push(message.text());
         if (seen.length === 3) break;
+        await message.ack();
       }
     })();
     await group.clock.run(500);
@@ -188,6 +189,7 @@ describe('push consumer', () => {
         for await (const message of iterated) {
           seen.push(message.text());
           if (seen.length === 1) throw new Error('left');
+          await message.ack();
         }
       };
       const left = loop().catch(() => loop());

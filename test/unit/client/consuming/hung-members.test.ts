@@ -82,7 +82,10 @@ describe('the next owner of a queue at which members hung', () => {
     const consumer = (more: Partial<ConsumerOptions>) =>
       client.consumer({ group: 'cg', topics: ['t'], onError: () => {}, ...options, ...more });
     const loop = async (): Promise<void> => {
-      for await (const message of consumer({})) begin(message);
+      for await (const message of consumer({})) {
+        begin(message);
+        await message.ack();
+      }
     };
     return { group, begun, begin, consumer, loop };
   }

@@ -18,88 +18,125 @@ async function setup(count: number, options: Partial<ConsumerOptions> = {}) {
   const consumer: Consumer = client.consumer({ group: 'cg', topics: ['t'], ...options });
   return { group, client, consumer, committed: () => group.committed.get(0) ?? 0 };
 }
-const textOf = ({ value }: IteratorResult<ReceivedMessage>): string | undefined => value?.text();
 
-describe('iteration', () => {
-  test.each([false, true])(
-    'calls of next() that overlap: each has its message, in order, and none is acknowledged unseen (ordered: %s)',
-    async (ordered) => {
-      const { group, consumer, committed } = await setup(10, { ordered });
-      const messages = consumer[Symbol.asyncIterator]();
-      for (let round = 0; round < 5; round++) {
-        const calls = Promise.all([messages.next(), messages.next()]);
-        await group.clock.run(500);
-        expect((await calls).map(textOf)).toEqual(numbered(2, 2 * round));
-        expect(committed()).toBe(2 * round);
-      }
-      void messages.next();
-      void messages.next();
-      await group.clock.run(500);
-      expect(committed()).toBe(10);
-    },
-  );
+async function received(group: ScriptedGroup, messages: AsyncIterator<ReceivedMessage>): Promise<ReceivedMessage> {
+  const next = messages.next();
+  await group.clock.run(100);
+  return (await next).value;
+}
 
-  test('a caller that is some calls ahead: what it has not come to is not acknowledged, and the bounds of prefetching never stop it', async () => {
-    const { group, consumer, committed } = await setup(200, {
-      prefetchMessagesPerQueue: 8,
-      pullBatchSize: 4,
-      commitIntervalMs: 10,
-    });
-    const messages = consumer[Symbol.asyncIterator]();
-    const ahead = Array.from({ length: 4 }, () => messages.next());
-    const seen: (string | undefined)[] = [];
-    for (let i = 0; i < 200; i++) {
-      await group.clock.run(20);
-      expect(committed()).toBe(i);
-      seen.push(textOf(await (ahead.shift() as Promise<IteratorResult<ReceivedMessage>>)));
-      ahead.push(messages.next());
-    }
-    expect(seen).toEqual(numbered(200));
+describe.each([false, true])('a loop (ordered: %s)', (ordered) => {
+  test('commits a message at its ack(), and needs no further call of next()', async () => {
+    const { group, consumer, committed } = await setup(3, { ordered });
+    const { ack } = await received(group, consumer[Symbol.asyncIterator]());
+    await group.clock.run(1_000);
+    expect(committed()).toBe(0);
+
+    await Promise.all([ack(), ack()]);
+    await group.clock.run(1_000);
+    expect(committed()).toBe(1);
   });
 
-  test('left while calls wait: they end, later ones too, and the next loop begins with what was at hand', async () => {
-    const { group, consumer } = await setup(2);
+  test('that asks before an outcome ends with an error, and the next loop gets its message', async () => {
+    const { group, consumer, committed } = await setup(3, { ordered });
     const messages = consumer[Symbol.asyncIterator]();
-    const calls = [messages.next(), messages.next(), messages.next()];
+    const { msgId } = await received(group, messages);
+
+    await expect(messages.next()).rejects.toMatchObject({
+      code: 'BAD_REQUEST',
+      message: expect.stringMatching(`${msgId}.*message\\.ack\\(\\).*batchHandler`),
+    });
+    expect(await messages.next()).toMatchObject({ done: true });
+    expect(await received(group, consumer[Symbol.asyncIterator]())).toMatchObject({ msgId, reconsumeTimes: 0 });
+    await group.clock.run(1_000);
+    expect(committed()).toBe(0);
+  });
+
+  test.each([false, true])('whose calls of next() overlap gets no message (prefetched: %s)', async (isPrefetched) => {
+    const { group, consumer } = await setup(3, { ordered });
+    if (isPrefetched) {
+      await (await received(group, consumer[Symbol.asyncIterator]())).ack();
+    }
+    const messages = consumer[Symbol.asyncIterator]();
+    const calls = Promise.allSettled([messages.next(), messages.next()]);
+    await group.clock.run(100);
+
+    expect(await calls).toMatchObject([{ value: { done: true } }, { reason: { code: 'BAD_REQUEST' } }]);
+    expect((await received(group, consumer[Symbol.asyncIterator]())).text()).toBe(isPrefetched ? 'm1' : 'm0');
+  });
+
+  test('that is left while it waits ends', async () => {
+    const { group, consumer } = await setup(0, { ordered });
+    const messages = consumer[Symbol.asyncIterator]();
+    const next = messages.next();
     await group.clock.run(100);
     await messages.return?.();
-    expect((await Promise.all([...calls, messages.next()])).map(({ done }) => done)).toEqual([
-      false,
-      false,
-      true,
-      true,
-    ]);
-    const next = consumer[Symbol.asyncIterator]();
-    const again = Promise.all([next.next(), next.next()]);
-    await group.clock.run(100);
-    expect((await again).map(textOf)).toEqual(numbered(2));
+    expect([await next, await messages.next()]).toMatchObject([{ done: true }, { done: true }]);
   });
 
-  test('in order, the messages of a queue are in one loop at a time', async () => {
-    const { group, consumer } = await setup(4, { ordered: true });
-    const [one, other] = [consumer[Symbol.asyncIterator](), consumer[Symbol.asyncIterator]()];
-    const first = [one.next(), one.next()];
-    await group.clock.run(100);
-    expect((await Promise.all(first)).map(textOf)).toEqual(numbered(2));
-    const seen: (string | undefined)[] = [];
-    void other.next().then((result) => seen.push(textOf(result)));
-    await group.clock.run(100);
-    expect(seen).toEqual([]);
-    await one.return?.();
-    await group.clock.run(100);
-    expect(seen).toEqual(['m0']);
+  test('can acknowledge its message after it has ended', async () => {
+    const { group, consumer, committed } = await setup(3, { ordered });
+    const messages = consumer[Symbol.asyncIterator]();
+    const message = await received(group, messages);
+    await messages.return?.();
+    await group.clock.run(1_000);
+
+    await message.ack();
+    expect((await received(group, consumer[Symbol.asyncIterator]())).text()).toBe('m1');
+    await group.clock.run(1_000);
+    expect(committed()).toBe(1);
   });
 
-  test('calls that wait for one start fail with it, and the next one tries again', async () => {
-    const group = new ScriptedGroup();
-    const nowhere = group.client({ endpoints: 'ws://nowhere:1' });
-    const messages = nowhere.consumer({ group: 'cg', topics: ['t'], sessionTimeoutMs: 1_000 })[Symbol.asyncIterator]();
-    for (let round = 0; round < 2; round++) {
-      const failed = Promise.allSettled([messages.next(), messages.next()]);
-      await group.clock.run(2_000);
-      expect((await failed).map(({ status }) => status)).toEqual(['rejected', 'rejected']);
-    }
+  test('cannot acknowledge a message that has gone to another loop', async () => {
+    const { group, consumer, committed } = await setup(3, { ordered });
+    const messages = consumer[Symbol.asyncIterator]();
+    const message = await received(group, messages);
+    message.body.fill(0);
+    await messages.return?.();
+    const again = await received(group, consumer[Symbol.asyncIterator]());
+
+    await message.ack();
+    await group.clock.run(1_000);
+    expect([Buffer.from(again.body).toString(), committed()]).toEqual(['m0', 0]);
   });
+
+  test('shares the messages with another one, which waits only for an order', async () => {
+    const { group, consumer } = await setup(4, { ordered });
+    const first = await received(group, consumer[Symbol.asyncIterator]());
+    const seen: string[] = [];
+    void consumer[Symbol.asyncIterator]()
+      .next()
+      .then(({ value }) => seen.push(value.text()));
+    await group.clock.run(100);
+    expect(seen).toEqual(ordered ? [] : ['m1']);
+
+    await first.ack();
+    await group.clock.run(100);
+    expect(seen).toEqual(['m1']);
+  });
+});
+
+test('an ordered loop that waits gets the message that another one leaves', async () => {
+  const { group, consumer } = await setup(4, { ordered: true });
+  const one = consumer[Symbol.asyncIterator]();
+  await received(group, one);
+  const next = consumer[Symbol.asyncIterator]().next();
+  await group.clock.run(100);
+
+  await one.return?.();
+  await group.clock.run(100);
+  expect((await next).value.text()).toBe('m0');
+});
+
+test('a call of next() fails with the start, and the next one tries again', async () => {
+  const group = new ScriptedGroup();
+  const nowhere = group.client({ endpoints: 'ws://nowhere:1' });
+  const messages = nowhere.consumer({ group: 'cg', topics: ['t'], sessionTimeoutMs: 1_000 })[Symbol.asyncIterator]();
+  for (let round = 0; round < 2; round++) {
+    const failed = messages.next().catch(({ code }) => code);
+    await group.clock.run(2_000);
+    expect(await failed).toBe('NO_ROUTE');
+  }
 });
 
 describe.each(['consumer', 'client'] as const)('close() of the %s', (closed) => {
@@ -107,7 +144,7 @@ describe.each(['consumer', 'client'] as const)('close() of the %s', (closed) => 
     const { group, committed, ...parts } = await setup(3);
     const step = Promise.withResolvers<void>();
     const loop = async () => {
-      for await (const _ of parts.consumer) await step.promise;
+      for await (const { ack } of parts.consumer) await step.promise.then(ack);
     };
     void loop();
     await group.clock.run(100);
@@ -127,11 +164,13 @@ describe.each(['consumer', 'client'] as const)('close() of the %s', (closed) => 
     const step = Promise.withResolvers<void>();
     const onClosed = vi.fn();
     const loop = async () => {
-      for await (const { offset } of parts.consumer) {
-        if (offset === 0) continue;
-        await step.promise;
-        await parts[closed].close();
-        onClosed(committed());
+      for await (const { offset, ack } of parts.consumer) {
+        if (offset === 1) {
+          await step.promise;
+          await parts[closed].close();
+          onClosed(committed());
+        }
+        await ack();
       }
     };
     void loop();
@@ -148,7 +187,10 @@ test('close() does not wait for a loop that awaits it behind a generator', async
   const { group, consumer } = await setup(3);
   const onClosed = vi.fn();
   async function* offsets() {
-    for await (const { offset } of consumer) yield offset;
+    for await (const { offset, ack } of consumer) {
+      yield offset;
+      await ack();
+    }
   }
   const loop = async () => {
     for await (const offset of offsets()) if (offset === 1) onClosed(await consumer.close());
@@ -165,9 +207,10 @@ test.each([0, 1])(
     const signal = Promise.withResolvers<void>();
     const onClosed = vi.fn();
     const loop = async () => {
-      for await (const { offset } of consumer) {
+      for await (const { offset, ack } of consumer) {
         if (offset === 0) void signal.promise.then(() => consumer.close()).then(onClosed);
         if (offset === lastOffset) await new Promise(() => signal.resolve());
+        await ack();
       }
     };
     void loop();

@@ -27,7 +27,7 @@ const KINDS: Readonly<Record<string, (client: LedgerClient) => Closable>> = {
     const consumer = client.consumer(plain);
     return {
       start: async () => {
-        for await (const _message of consumer);
+        for await (const message of consumer) await message.ack();
       },
       close: () => consumer.close(),
     };

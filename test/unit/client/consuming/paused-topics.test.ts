@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { consumerSettings } from '../../../../src/client/consuming/consumer-settings.ts';
 import { HandlerRunner } from '../../../../src/client/consuming/delivery/handler-runner.ts';
-import type { MessageLoop } from '../../../../src/client/consuming/delivery/loops.ts';
+import { LoopStep } from '../../../../src/client/consuming/delivery/loops.ts';
 import { Pauses } from '../../../../src/client/consuming/pauses.ts';
 import { ProcessQueue } from '../../../../src/client/consuming/process-queue.ts';
 import { ReceivedBatch, type ReceivedMessage } from '../../../../src/client/message.ts';
@@ -29,16 +29,15 @@ function runnerWithRetries(options: Partial<ConsumerOptions> = {}) {
     queue.add(new ReceivedBatch(bytes, QUEUE, offset, 1, reference));
   }
   runner.offer(queue);
-  /** Takes messages in a loop, each of which is acknowledged by asking for the next one. */
+  /** Takes and acknowledges messages as a loop does. */
   const take = async (count: number): Promise<number[]> => {
-    const loop: MessageLoop = { held: [] };
     const offsets: number[] = [];
     while (offsets.length < count) {
-      const next = runner.loops.next(loop);
+      const next = runner.loops.next(new LoopStep(runner.loops));
       if (next instanceof Promise) await clock.run(100);
       const message = (await next) as ReceivedMessage;
       offsets.push(message.offset);
-      runner.loops.acknowledge(loop);
+      await message.ack();
     }
     return offsets;
   };
