@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 import type { Context } from '../context.ts';
 import { withClientFlags } from '../input/options.ts';
-import { NEW_IDS_FLAG, withSelectionFlags, withSourceFlags } from '../input/source-flags.ts';
+import { AGAIN_FLAG, NEW_IDS_FLAG, withSelectionFlags, withSourceFlags } from '../input/source-flags.ts';
 import { timeOption } from '../input/times.ts';
 import { typedPath } from '../input/typed-path.ts';
 import type { ReplayFlags } from '../messages/replay.ts';
@@ -11,7 +11,7 @@ export function registerReplay(archive: Command, context: Context): void {
     archive
       .command('replay')
       .description(
-        'Sends archived messages of a topic to a cluster again, with their ids and order. An interrupted replay continues without duplicates.\nTo bring back a deleted topic: replay TOPIC --from URL --create --groups --waiting',
+        'Sends archived messages of a topic to a cluster again, with their ids and order. An interrupted replay continues without duplicates, and a finished one is refused.\nTo bring back a deleted topic: replay TOPIC --from URL --create --groups --waiting',
       ),
   )
     .argument('<topic>')
@@ -29,6 +29,7 @@ export function registerReplay(archive: Command, context: Context): void {
       timeOption(context, 'past'),
     )
     .option(...NEW_IDS_FLAG)
+    .option(...AGAIN_FLAG)
     .option('--progress-file <file>', 'where the progress is recorded (default: replay-TOPIC.progress)', typedPath);
   withSourceFlags(withSelectionFlags(replay, context)).action(async (topic: string, flags: ReplayFlags) =>
     (await import('../messages/replay.ts')).replayTopic(context, topic, flags),

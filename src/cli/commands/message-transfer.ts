@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 import type { Context } from '../context.ts';
 import { withClientFlags } from '../input/options.ts';
-import { NEW_IDS_FLAG, OUTPUT_FLAG, withSelectionFlags, withSourceFlags } from '../input/source-flags.ts';
+import { AGAIN_FLAG, NEW_IDS_FLAG, OUTPUT_FLAG, withSelectionFlags, withSourceFlags } from '../input/source-flags.ts';
 import { typedPath } from '../input/typed-path.ts';
 import type { ExportFlags } from '../messages/export.ts';
 import type { ImportFlags } from '../messages/import.ts';
@@ -24,7 +24,7 @@ export function registerTransfer(message: Command, context: Context): void {
     message
       .command('import')
       .description(
-        'Stores JSON lines as messages, with their ids, born times and order. An interrupted import of a file continues without duplicates.',
+        'Stores JSON lines as messages, with their ids, born times and order. Safe to repeat: an interrupted import continues, and a finished one stores nothing.',
       ),
   )
     .argument('<topic>')
@@ -34,6 +34,7 @@ export function registerTransfer(message: Command, context: Context): void {
       typedPath,
     )
     .option(...NEW_IDS_FLAG)
+    .option(...AGAIN_FLAG)
     .option('--progress-file <file>', 'where the progress is recorded (default: FILE.progress)', typedPath)
     .action(async (topic: string, file: string, flags: ImportFlags) =>
       (await import('../messages/import.ts')).importLines(context, topic, file, flags),

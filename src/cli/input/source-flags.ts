@@ -51,6 +51,7 @@ export const OUTPUT_FLAG = [
   '--output <file>',
   'write to this file instead of standard output; an interrupted run can then be continued',
 ] as const;
+export const AGAIN_FLAG = ['--again', 'store the messages even if the same command has stored them before'] as const;
 export const NEW_IDS_FLAG = [
   '--new-ids',
   'give the messages new ids, so that idempotent handlers process them again',

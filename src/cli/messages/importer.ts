@@ -51,6 +51,7 @@ export async function planImport(
 
   const plan = {
     topic,
+    incarnation: record.topicId,
     queues,
     producerId,
     idHigh: idHigh.toString('hex'),

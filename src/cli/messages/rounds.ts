@@ -18,6 +18,8 @@ const MAX_BORN_SPAN_MS = 0xffff_ffff;
 /** The choices of an import that a continued run must make in the same way. */
 export interface ImportPlan {
   readonly topic: string;
+  /** Tells topics of one name apart. Missing in a progress file of 0.7.0. */
+  readonly incarnation?: number;
   /** The writable queues at the start. */
   readonly queues: readonly MessageQueue[];
   /** Of the topic. Missing: messages are placed without regard to their priority. */

@@ -122,10 +122,15 @@ test('times and filters select the same messages in a cluster and in a directory
 test('files are read as editors save them, and a fault is found before anything is sent', SLOW, async () => {
   await create('saved');
   const text = '\r\n{"body":"één"}\r\n  \r\n{"body":"😀","tag":null}';
-  const files = [text, `\ufeff${text}`, Buffer.from(`\ufeff${text}`, 'utf16le'), Buffer.from(text, 'utf16le').swap16()];
-  for (const content of files)
-    expect((await broker.cli('message', 'import', 'saved', saved('in', content))).exit).toBe(0);
-  expect((await cli(['message', 'import', 'saved', '-'], broker.env, text)).exit).toBe(0);
+  for (const content of [text, `\ufeff${text}`])
+    expect((await broker.cli('message', 'import', 'saved', saved('in', content), '--again')).exit).toBe(0);
+  expect((await cli(['message', 'import', 'saved', '-', '--again'], broker.env, text)).exit).toBe(0);
+  for (const content of [Buffer.from(`\ufeff${text}`, 'utf16le'), Buffer.from(text, 'utf16le').swap16()])
+    for (const command of ['message import saved', 'send saved --file'])
+      expect(await broker.cli(...command.split(' '), saved('in', content))).toMatchObject({
+        exit: 1,
+        stderr: expect.stringMatching(/nothing was sent[\s\S]*line 1 is not UTF-8 text; save it as UTF-8/),
+      });
   const faulty = saved('faulty', `${`{"body":"${'x'.repeat(1_000)}"}\n`.repeat(3_000)}\n{"body":"x","tags":"a"}\n`);
   expect(await broker.cli('message', 'import', 'saved', faulty)).toMatchObject({
     exit: 1,
@@ -133,11 +138,11 @@ test('files are read as editors save them, and a fault is found before anything 
   });
   const lines = await broker.exported('saved');
   expect(lines.map(({ body }) => body).join()).toBe(
-    dense(5)
+    dense(3)
       .map(() => 'één,😀')
       .join(),
   );
-  expect(new Set(lines.map(({ msgId }) => msgId)).size).toBe(10);
+  expect(new Set(lines.map(({ msgId }) => msgId)).size).toBe(6);
 });
 
 test(
@@ -195,33 +200,40 @@ test('an import that continues from any earlier progress stores nothing twice', 
   ]);
 });
 
-test('a refused import names the cause, and the same command continues it', SLOW, async () => {
+test('an import needs the permission to send, and no other', SLOW, async () => {
   await create('guarded');
-  await broker.client
-    .admin()
-    .users()
-    .create('loader', { password: 'pw', permissions: [{ resource: 'Topic:guarded', actions: ['Sub'] }] });
+  const users = broker.client.admin().users();
+  await users.create('loader', { password: 'pw', permissions: [{ resource: 'Topic:guarded', actions: ['Sub'] }] });
   await broker.login('loader', 'loader', saved('loader-password', 'pw'));
-  const file = saved('guarded', '{"body":"x"}');
-  const importing = ['message', 'import', 'guarded', file, '--context', 'loader'];
+  const importing = ['message', 'import', 'guarded', saved('guarded', '{"body":"x"}'), '--context', 'loader'];
+  expect(await broker.cli(...importing)).toMatchObject({ exit: 1, stderr: expect.stringContaining('NO_PERMISSION') });
+
+  await users.update('loader', { permissions: [{ resource: 'Topic:guarded', actions: ['Pub'] }] });
+  expect(await broker.cli(...importing)).toMatchObject({ exit: 0 });
+  expect(await broker.exported('guarded')).toHaveLength(1);
+});
+
+test('a refused import names the cause, and the same command continues it', SLOW, async () => {
+  await create('closed');
+  await broker.cli('topic', 'update', 'closed', '--perm', 'r');
+  const file = saved('closed', '{"body":"x"}');
+  const importing = ['message', 'import', 'closed', file];
   expect(await broker.cli(...importing)).toMatchObject({
     exit: 1,
-    stderr: expect.stringMatching(/repeat the command[\s\S]*NO_PERMISSION/),
+    stderr: expect.stringContaining('repeat the command to continue'),
   });
   expect((await broker.cli(...importing, '--new-ids')).stderr).toContain('belongs to an interrupted import');
-  await broker.client
-    .admin()
-    .users()
-    .update('loader', { permissions: [{ resource: 'Topic:guarded', actions: ['Pub', 'Sub'] }] });
+
+  await broker.cli('topic', 'update', 'closed', '--perm', 'rw');
   expect(await broker.cli(...importing)).toMatchObject({ exit: 0, stderr: expect.stringContaining('continuing') });
   expect(existsSync(`${file}.progress`)).toBe(false);
-  expect(await broker.exported('guarded', '--context', 'loader')).toHaveLength(1);
+  expect(await broker.exported('closed')).toHaveLength(1);
 });
 
 test('an import waits for its quota', SLOW, async () => {
   await create('slow%orders');
   await broker.client.admin().setQuota({ namespace: 'slow' }, { messagesPerSecond: 100 });
-  const lines = dense(130).map((n) => JSON.stringify({ body: String(n), bornTimeMs: 1_000 - n }));
+  const lines = dense(130).map((n) => JSON.stringify({ body: String(n), bornTimeMs: 2 ** 40 - n }));
   expect((await broker.cli('message', 'import', 'slow%orders', saved('slow', lines.join('\n')))).exit).toBe(0);
   expect((await broker.exported('slow%orders')).map(({ body }) => Number(body))).toEqual(dense(130));
 });

@@ -115,6 +115,18 @@ test('a deleted topic comes back with its definition, messages, groups and delay
   expect(found).toMatchObject({ topic: 'back', pendingUntilMs: later.dueMs });
 });
 
+test('a finished replay is refused, unless it selects other messages or has --again', SLOW, async () => {
+  await broker.client.admin().createTopic('twice', { queues: 2 });
+  const args = ['--into', 'twice', '--incarnation', incarnation, '--filter'];
+  expect((await replay(...args, 'new')).exit).toBe(0);
+  expect(await replay(...args, 'new')).toMatchObject({ exit: 1, stderr: expect.stringContaining('add --again') });
+  expect(await broker.exported('twice')).toHaveLength(20);
+
+  await replay(...args, 'new', '--again');
+  await replay(...args, 'old');
+  expect(await broker.exported('twice')).toHaveLength(140);
+});
+
 test('with a filter, a group gets all messages that it had not consumed', SLOW, async () => {
   expect(
     (await replay('--into', 'some', '--incarnation', incarnation, '--create', '--groups', '--filter', 'new')).exit,

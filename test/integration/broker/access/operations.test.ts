@@ -153,6 +153,7 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
   moveKeysOut: [['Update Topic:t']],
   moveKeysIn: [['Update Topic:t', 'Pub Topic:t']],
   scheduleList: 'login',
+  importRecord: [['Pub Topic:t']],
   quotaSet: [['Update Cluster:*']],
   quotaRemove: [['Update Cluster:*']],
   quotaList: [['Get Cluster:*']],

@@ -209,6 +209,7 @@ const CHANGES = {
   scheduleStop: changes(schedule),
   scheduleRemove: changes(schedule),
 
+  importRecord: changes(topic),
   moveExpect: changes(topic),
   moveJobsIn: changes(topic),
   moveKeysOut: changes(topic),

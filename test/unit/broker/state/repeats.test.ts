@@ -393,6 +393,7 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
     request: () => ({ ...SCHEDULE, isMoved: false }),
     meanwhile: setSchedule,
   },
+  [Op.importRecord]: 'repeatable',
   [Op.quotaSet]: {
     request: () => QUOTA,
     meanwhile: async (broker, session) => void (await asked(broker, session, Op.quotaRemove, QUOTA)),
