@@ -147,7 +147,7 @@ async function handle(worker: Worker, reader: Reader, message: ReceivedMessage, 
 
   const { flags } = worker.setup;
   const hasFailed = `${id}.${reader.name}`;
-  const retries = reader.kind !== 'broadcasting' && reader.kind !== 'loop';
+  const retries = reader.kind !== 'loop';
   if (!failsOnce || !retries || flags.has(hasFailed)) return end('finished');
   flags.add(hasFailed);
   end('failed');

@@ -1,4 +1,5 @@
 import { describe, expect, test, vi } from 'vitest';
+import { joinCommand } from '../../../../src/broker/groups/group-join.ts';
 import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { BLOCK_BYTES } from '../../../../src/log/layout.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
@@ -163,6 +164,36 @@ describe('workers', () => {
     await stream.pass(60_000);
     const { queues } = await stream.ask(Op.groupJoin, JOIN);
     expect(queues).toContainEqual(expect.objectContaining({ topic: 'jobs', queueId: 0, committedOffset: 0 }));
+  });
+});
+
+describe.each([
+  ['our client', {}],
+  ["RocketMQ's client", { address: '10.0.0.1:5000' }],
+])('a broadcasting member of %s', (_, client) => {
+  const BROADCAST = { ...JOIN, ...client, member: 'b', strategy: 'broadcasting', retries: false } as const;
+
+  test('is refused while a retry waits or is due, also after a restart', async () => {
+    const stream = new FailingStream();
+    await stream.fail(SOON);
+    expect(await stream.ask(Op.groupJoin, BROADCAST)).toBe('GROUP_MODE_CONFLICT');
+    await stream.restart();
+    expect(await stream.ask(Op.groupJoin, BROADCAST)).toBe('NOT_READY');
+    await stream.pass(10_000);
+    expect(await stream.ask(Op.groupJoin, BROADCAST)).toBe('GROUP_MODE_CONFLICT');
+
+    stream.place('g', 2, stream.state.topics.named('%RETRY%g')?.id);
+    expect(await stream.ask(Op.groupJoin, BROADCAST)).toMatchObject({ member: 'b' });
+  });
+
+  test('goes on if an earlier release has let its group change beside such retries', async () => {
+    const stream = new FailingStream();
+    await stream.fail(SOON);
+    stream.run(joinCommand(BROADCAST, stream.session, 60_000, stream.state.featureLevel));
+    await stream.ask(Op.groupLeave, { group: 'g', member: 'b' });
+    await stream.restart();
+
+    expect(await stream.ask(Op.groupJoin, BROADCAST)).toMatchObject({ member: 'b' });
   });
 });
 

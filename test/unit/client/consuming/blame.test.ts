@@ -25,6 +25,7 @@ async function takeOver(
   const consumer = client.consumer({
     group: 'cg',
     topic: 't',
+    consumeFromWhere: 'first',
     onError: () => {},
     ...(kind === 'handler' && { handler }),
     ...options,
