@@ -11,23 +11,37 @@ import {
 import { HttpWorker, SocketlessHttp, type TakenJob } from '../../tools/support/http-jobs.ts';
 
 export type Call = (messages: readonly ReceivedMessage[], context: ConsumeContext) => unknown;
+/** A loop over a consumer. */
+export type Loop = (
+  messages: AsyncIterable<ReceivedMessage>,
+  work: (message: ReceivedMessage) => Promise<unknown>,
+) => Promise<void>;
 export type Trait = 'worker' | 'stream' | 'single' | 'batch' | 'loop' | 'ordered' | 'broadcasting' | 'http';
 
 export interface Kind {
   /** Also that of its topic and group. */
   readonly name: string;
   readonly traits: readonly Trait[];
+  /** @param firstLoop for the kinds that loop; it reads until it throws */
   start(
     client: LedgerClient,
     topic: TypedTopic | string,
     call: Call,
     options: object,
+    firstLoop?: Loop,
   ): Promise<{ close(): Promise<void> }>;
 }
 
 export const BATCH_SIZE = 8;
 
 const single = (call: Call) => (message: ReceivedMessage, context: ConsumeContext) => call([message], context);
+
+const oneByOne: Loop = async (messages, work) => {
+  for await (const message of messages) {
+    await work(message);
+    await message.ack();
+  }
+};
 
 function worker(name: string, shape: 'single' | 'batch', own = {}): Kind {
   return {
@@ -64,7 +78,7 @@ function stream(shape: 'single' | 'batch' | 'loop', mode?: 'ordered' | 'broadcas
   return {
     name,
     traits: mode === undefined ? ['stream', shape] : ['stream', shape, mode],
-    async start(client, topic, call, options) {
+    async start(client, topic, call, options, firstLoop = oneByOne) {
       const handlers = {
         single: { handler: single(call) },
         batch: { batchHandler: call, batchSize: BATCH_SIZE },
@@ -74,17 +88,9 @@ function stream(shape: 'single' | 'batch' | 'loop', mode?: 'ordered' | 'broadcas
       await consumer.start();
 
       // As in a program that enters its loop again after an exception. A loop has no context.
-      const loop = async (): Promise<void> => {
-        try {
-          for await (const message of consumer) {
-            await call([message], {} as ConsumeContext);
-            await message.ack();
-          }
-        } catch {
-          return loop();
-        }
-      };
-      if (shape === 'loop') void loop();
+      const work = async (message: ReceivedMessage) => call([message], {} as ConsumeContext);
+      const run = (loop: Loop): Promise<void> => loop(consumer, work).catch(() => run(oneByOne));
+      if (shape === 'loop') void run(firstLoop);
       return consumer;
     },
   };

@@ -150,6 +150,16 @@ describe('tracing', () => {
     expect(attempts.map(parentOf)).toEqual([0, 1].map(() => idOf(spans.named('receive t')[0])));
   });
 
+  test('fail() of a message marks the span of its call', async () => {
+    const { group, client } = setup();
+    void client.producer().send({ topic: 't', body: 'a' });
+    await group.clock.run(100);
+    await consume(group, client, { handler: ({ fail }) => fail(new RangeError('no')), onError: () => {} });
+
+    const [first] = spans.named('process t');
+    expect([first?.status.code, first?.attributes['error.type']]).toEqual([api.SpanStatusCode.ERROR, 'RangeError']);
+  });
+
   test.each([
     ['with', [new W3CTraceContextPropagator(), new W3CBaggagePropagator()]],
     ['without', [new W3CBaggagePropagator()]],

@@ -126,7 +126,7 @@ describe('consume timeout', () => {
     }
   });
 
-  test('a batch: what ackIndex says is done stays done, what is left goes back as the handler asked, and its end counts for what nobody took', async () => {
+  test('a batch: what is acknowledged stays done, what is left goes back as the handler asked, and its end counts for what nobody took', async () => {
     const given: { offsets: number[]; delayLevel: number }[] = [];
     const sendBack: FailureSeams['sendBack'] = ({ messages, delayLevel }) => {
       given.push({ offsets: messages.map(({ offset }) => offset), delayLevel });
@@ -137,11 +137,11 @@ describe('consume timeout', () => {
     const batchHandler: ConsumerOptions['batchHandler'] = (messages, context) => {
       calls.push(messages.map(({ offset }) => offset));
       if (calls.length > 1) return;
-      context.ackIndex = 1;
+      for (const { ack } of messages.slice(0, 2)) void ack();
       context.delayLevelWhenNextConsume = 4;
       return new Promise((resolve) => {
         end = () => {
-          context.ackIndex = 4;
+          messages[5]?.fail(new Error('late'));
           resolve();
         };
       });
