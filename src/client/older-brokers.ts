@@ -22,3 +22,17 @@ export const ifTooOldTo = <E>(action: string, brokerName: string, error: E): E |
 export function throwAsFeatureLevel(error: unknown): never {
   throw asFeatureLevel(error);
 }
+
+/**
+ * Brokers before 0.8.0 refuse a longer wait than `olderMaxMs` as a wrong request.
+ * @returns the handler for the errors of a request with this wait
+ */
+export function ifWaitTooLong(brokerName: string, waitMs: number, olderMaxMs: number): (error: unknown) => never {
+  return (error) => {
+    const isTooLong = waitMs > olderMaxMs && error instanceof LedgerError && error.code === 'BAD_REQUEST';
+    if (!isTooLong) throwAsFeatureLevel(error);
+
+    const cause = `the release of broker group ${brokerName} allows a wait of ${olderMaxMs} ms here, not ${waitMs}`;
+    throw new LedgerError('FEATURE_LEVEL', `${cause}: upgrade its brokers`);
+  };
+}

@@ -293,7 +293,7 @@ export interface CommonConsumerOptions<T extends TypedTopic = never> {
   readonly maxMessagesPerSecond?: number;
   /**
    * Maximum number of attempts at a message, with the first one. After that it becomes a dead letter. Default: 16 for
-   * popConsumer(); for consumer() 17, and no limit with `ordered` or with broadcasting, which drops the message instead.
+   * popConsumer(), 17 for consumer(). No limit with an order, or with broadcasting, which drops the message instead.
    */
   readonly maxAttempts?: number;
   /**
@@ -302,7 +302,7 @@ export interface CommonConsumerOptions<T extends TypedTopic = never> {
    * with `ordered`.
    */
   readonly retryBackoffBaseMs?: number;
-  /** Upper limit of this delay, up to 12 h. Default 1 min, or retryBackoffBaseMs if that is longer. */
+  /** Upper limit of this delay, up to 40 days. Default 1 min, or retryBackoffBaseMs if that is longer. */
   readonly retryBackoffCapMs?: number;
   /**
    * Chooses each delay at random between 0 and its full value, to spread the retries of messages that failed together.
@@ -461,11 +461,14 @@ export interface ConsumerOptions<T extends TypedTopic = never> extends CommonCon
    */
   readonly reconsumeBackoffJitter?: boolean;
   /**
-   * First delay of `exponential`. Default 5 s. Also the first delay of retries inside this process (broadcasting, or if
-   * the broker cannot store retries), there with a default of 1 s.
+   * First delay of `exponential`. Default 5 s. Also the first delay of retries inside this process (`ordered`,
+   * broadcasting, or if the broker cannot store retries), there with a default of 1 s.
    */
   readonly reconsumeBackoffBaseMs?: number;
-  /** Upper limit of these delays. Default 2 h; 16 s for retries inside this process. */
+  /**
+   * Upper limit of these delays, up to 40 days. Default 2 h, and 16 s for retries inside this process; or
+   * reconsumeBackoffBaseMs if that is longer.
+   */
   readonly reconsumeBackoffCapMs?: number;
   /**
    * RocketMQ's form of maxAttempts, without the first attempt. Default −1: 16 retries, no limit with `ordered`, none
@@ -473,7 +476,7 @@ export interface ConsumerOptions<T extends TypedTopic = never> extends CommonCon
    */
   readonly maxReconsumeTimes?: number;
   /**
-   * With `ordered`: pause of a queue after a failed attempt, before the same messages are tried again, 10…30,000 ms.
+   * With `ordered`: pause of a queue after a failed attempt, before the same messages are tried again, 10 ms…40 days.
    * Default 1 s.
    */
   readonly suspendCurrentQueueTimeMillis?: number;

@@ -138,7 +138,6 @@ export const EVENTS = {
 
   // Automatic actions of the broker.
   'fairness ignored': 'warn',
-  'worker breaks the order': 'warn',
   'waiting job blocks its key': 'warn',
   'feature level raised': 'info',
   'topic reconciled': 'info',

@@ -65,6 +65,7 @@ const SECTIONS: readonly Section[] = [
     defaults: POP_CONSUMER_DEFAULTS,
     notes: {
       consumeFromWhere: START_NOTE,
+      maxAttempts: '; no limit with an order',
       maxMessages: `; \`${MAX_POP_MESSAGES}\` with a handler, unless \`ordered\` is true`,
       ...WORK_NOTES,
     },

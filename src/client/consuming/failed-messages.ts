@@ -3,13 +3,12 @@ import type { ReceivedMessage } from '../message.ts';
 import type { MessageQueue } from '../message-queue.ts';
 import type { FailedAttempt } from '../types.ts';
 
-/** RocketMQ's bounds of suspendCurrentQueueTimeMillis. */
+/** RocketMQ's lower bound of suspendCurrentQueueTimeMillis. */
 export const MIN_SUSPEND_MS = 10;
-export const MAX_SUSPEND_MS = 30_000;
 /** Delay level that sends a message to the dead letters. */
 export const NO_FURTHER_ATTEMPT = -1;
 
-export const suspendedMs = (wantedMs: number): number => Math.min(Math.max(wantedMs, MIN_SUSPEND_MS), MAX_SUSPEND_MS);
+export const suspendedMs = (wantedMs: number): number => Math.max(wantedMs, MIN_SUSPEND_MS);
 
 /** How a handler wants its failed messages to be retried. */
 export interface RetryRequest {

@@ -29,9 +29,10 @@ export class MemberControls {
     else this.#byBroker.set(brokerName, notice);
     const own = this.#own;
     const group: GroupSettings = Object.assign({}, ...[...this.#byBroker.values()].reverse());
+    const retries = group.order === undefined ? own.maxReconsumeTimes : this.#settings.maxReconsumeTimesInOrder;
     Object.assign(this.#settings, {
       ordered: own.ordered || group.order !== undefined,
-      maxReconsumeTimes: group.maxAttempts === undefined ? own.maxReconsumeTimes : group.maxAttempts - 1,
+      maxReconsumeTimes: group.maxAttempts === undefined ? retries : group.maxAttempts - 1,
       // The brokers use the group's delays for messages that are sent back without one.
       retryBackoff: group.retryDelaysMs === undefined ? own.retryBackoff : null,
       groupSettings: group,

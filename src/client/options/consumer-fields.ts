@@ -1,7 +1,6 @@
 import { ALLOCATE_STRATEGIES } from '../../protocol/allocate-strategies.ts';
 import { MAX_RETRY_DELAY_MS } from '../../protocol/operations/retries.ts';
-import { MAX_RETRY_BACKOFF_MS } from '../attempts/retry-backoff.ts';
-import { MAX_SUSPEND_MS, MIN_SUSPEND_MS } from '../consuming/failed-messages.ts';
+import { MIN_SUSPEND_MS } from '../consuming/failed-messages.ts';
 import type { OffsetStore } from '../consuming/offset-store.ts';
 import type { MessageQueue } from '../message-queue.ts';
 import type { CommonConsumerOptions, ConsumerOptions } from '../options.ts';
@@ -88,8 +87,8 @@ export const COMMON_CONSUMER_FIELDS: Readonly<Record<keyof CommonConsumerOptions
   ordered: byQueue,
   maxMessagesPerSecond: amount(0, Number.MAX_VALUE),
   maxAttempts: orEndless(whole(1, Number.MAX_SAFE_INTEGER, 'attempts')),
-  retryBackoffBaseMs: milliseconds(0, MAX_RETRY_BACKOFF_MS),
-  retryBackoffCapMs: milliseconds(0, MAX_RETRY_BACKOFF_MS),
+  retryBackoffBaseMs: milliseconds(0, MAX_RETRY_DELAY_MS),
+  retryBackoffCapMs: milliseconds(0, MAX_RETRY_DELAY_MS),
   retryJitter: flag,
   consumeTimeoutMs: milliseconds(0, MAX_CONSUME_TIMEOUT_MS),
   slowHandlerMs: milliseconds(0),
@@ -167,7 +166,7 @@ export const CONSUMER_OPTIONS = new Shape<ConsumerOptions>(
     reconsumeBackoffBaseMs: milliseconds(1, MAX_RETRY_DELAY_MS),
     reconsumeBackoffCapMs: milliseconds(1, MAX_RETRY_DELAY_MS),
     maxReconsumeTimes: orEndless(whole(-1, Number.MAX_SAFE_INTEGER, 'retries')),
-    suspendCurrentQueueTimeMillis: milliseconds(MIN_SUSPEND_MS, MAX_SUSPEND_MS),
+    suspendCurrentQueueTimeMillis: milliseconds(MIN_SUSPEND_MS, MAX_RETRY_DELAY_MS),
     commitIntervalMs: milliseconds(1),
     heartbeatIntervalMs: milliseconds(1),
     sessionTimeoutMs: milliseconds(1),

@@ -1,6 +1,6 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import { checkUserGroupName } from '../../protocol/names.ts';
-import { MAX_POP_MESSAGES } from '../../protocol/operations/pops.ts';
+import { MAX_INVISIBLE_MS, MAX_POP_MESSAGES } from '../../protocol/operations/pops.ts';
 import { RETRY_BACKOFF_DEFAULTS, retryBackoffOf } from '../attempts/retry-backoff.ts';
 import { awaiting, awaitingBatches } from '../attempts/returned-values.ts';
 import type { BackoffOptions } from '../backoff.ts';
@@ -20,11 +20,9 @@ import { COMMON_CONSUMER_DEFAULTS, type CommonConsumerOptions, withDefaults } fr
 import type { TypedTopics } from '../recipient.ts';
 import type { DataOf, ReplyBodyOf, TypedTopic } from '../typed/typed-topic.ts';
 import type { ErrorListener, Handler, HandlerResult, JobContext, SlowHandler } from '../types.ts';
+import { DEFAULT_ATTEMPTS } from './attempt-limits.ts';
 import type { PoppedMessage } from './popped-message.ts';
 import { type AttemptSettings, POP_ATTEMPTS, TAG_HANDLER, type TagOptions } from './tag-options.ts';
-
-/** The upper limit of the brokers, so that a crash cannot hide a message forever. */
-const MAX_INVISIBLE_MS = 12 * 3_600_000;
 
 /**
  * A handler's message is renewed this often within invisibleMs. It is reserved for one such interval longer, so a whole
@@ -56,7 +54,8 @@ export type JobBatchHandler<Data = unknown, Reply = unknown> = (
 export interface PopConsumerOptions<T extends TypedTopic = never> extends Omit<CommonConsumerOptions<T>, 'ordered'> {
   /**
    * true: one handler at a time for each queue, in offset order. 'key': one at a time for each ordering key, so that a
-   * failing message holds up only its own key. Default false: any order.
+   * failing message holds up only its own key. The order then applies to all workers of the group, until they have false.
+   * Default: the order of the group, or any order.
    */
   readonly ordered?: boolean | 'key';
   /**
@@ -119,7 +118,7 @@ export interface PopConsumerOptions<T extends TypedTopic = never> extends Omit<C
 export const POP_CONSUMER_DEFAULTS = {
   ...COMMON_CONSUMER_DEFAULTS,
   ...RETRY_BACKOFF_DEFAULTS,
-  maxAttempts: 16,
+  maxAttempts: DEFAULT_ATTEMPTS,
   maxMessages: 32,
   maxBytes: 4 * 1024 * 1024,
   invisibleMs: 60_000,
@@ -177,10 +176,15 @@ export const POP_CONSUMER_OPTIONS = new Shape<PopConsumerOptions>(
 );
 
 /** PopConsumerOptions with every default filled in and checked. */
-export interface PopSettings extends Required<Pick<PopConsumerOptions, keyof typeof POP_CONSUMER_DEFAULTS>> {
+export interface PopSettings
+  extends Required<Pick<PopConsumerOptions, Exclude<keyof typeof POP_CONSUMER_DEFAULTS, 'maxAttempts'>>> {
+  /** undefined: the default, which depends on the order (attempt-limits.ts). */
+  readonly maxAttempts: number | undefined;
   /** Order by queue. With order by key, all messages that a consumer has may run at the same time. */
   readonly ordered: boolean;
   readonly isByKey: boolean;
+  /** The options have `ordered: false`. */
+  readonly isUnordered: boolean;
   readonly group: string;
   readonly filters: ReadonlyMap<string, MessageFilter | null>;
   readonly typedTopics: TypedTopics;
@@ -217,7 +221,9 @@ export function popSettings(options: PopConsumerOptions, warn: ErrorListener): P
     ...(handler && { handler: awaiting(handler) }),
     ...(batchHandler && { batchHandler: awaitingBatches(batchHandler, warn) }),
     ...tagSettings(given, settings),
+    maxAttempts: given.maxAttempts,
     isByKey: order === 'key',
+    isUnordered: order === false,
     filters: filtersByTopic(given, onError),
     typedTopics: typedTopicsOf(given),
     maxMessagesForHandlers:
@@ -233,13 +239,13 @@ export function popSettings(options: PopConsumerOptions, warn: ErrorListener): P
 /** Separates the handlers of the tags from their options. */
 function tagSettings(
   given: Omit<PopConsumerOptions, 'ordered'>,
-  worker: Omit<AttemptSettings, 'retryBackoff'>,
+  worker: Pick<AttemptSettings, 'consumeTimeoutMs'>,
 ): Pick<PopSettings, 'handlers' | 'ofTags'> {
   const ofTags = new Map<string, AttemptSettings>();
   if (given.handlers === undefined) return { ofTags };
   const handlers = Object.entries<TagHandlers[string]>(given.handlers).map(([tag, each]): [string, JobHandler] => {
     if (typeof each === 'function') return [tag, awaiting(each)];
-    const { handler, maxAttempts = worker.maxAttempts, consumeTimeoutMs = worker.consumeTimeoutMs, ...delays } = each;
+    const { handler, maxAttempts = given.maxAttempts, consumeTimeoutMs = worker.consumeTimeoutMs, ...delays } = each;
     const retryBackoff = retryBackoffOf({ ...given, ...delays });
     // The worker's cap must not shorten the first delay that the tag has chosen.
     const capMs = delays.retryBackoffCapMs ?? Math.max(retryBackoff.capMs, delays.retryBackoffBaseMs ?? 0);

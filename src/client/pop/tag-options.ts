@@ -1,3 +1,4 @@
+import { MAX_POP_ATTEMPTS } from '../../protocol/operations/pops.ts';
 import type { BackoffOptions } from '../backoff.ts';
 import type { ReceivedMessage } from '../message.ts';
 import { COMMON_CONSUMER_FIELDS, COMMON_CONSUMER_NAMES } from '../options/consumer-fields.ts';
@@ -5,6 +6,7 @@ import { type Field, whole } from '../options/field.ts';
 import { HANDLER } from '../options/handler-field.ts';
 import { Shape } from '../options/shape.ts';
 import type { CommonConsumerOptions } from '../options.ts';
+import { attemptLimitOf } from './attempt-limits.ts';
 import type { PoppedMessage } from './popped-message.ts';
 
 /** The options of a worker that one tag can have by itself. */
@@ -15,13 +17,13 @@ export type TagOptions = Pick<
 
 /** How the attempts at a job run. */
 export interface AttemptSettings {
-  readonly maxAttempts: number;
+  /** undefined: the default. */
+  readonly maxAttempts: number | undefined;
   readonly consumeTimeoutMs: number;
   readonly retryBackoff: BackoffOptions;
 }
 
-/** Brokers count the attempts of a pop in 16 bits. */
-export const POP_ATTEMPTS: Field<number> = whole(1, 0xffff, 'attempts');
+export const POP_ATTEMPTS: Field<number> = whole(1, MAX_POP_ATTEMPTS, 'attempts');
 
 const { consumeTimeoutMs, retryBackoffBaseMs, retryBackoffCapMs, retryJitter } = COMMON_CONSUMER_FIELDS;
 const OF_WORKER = 'the options of work(), which apply to all tags';
@@ -50,7 +52,11 @@ export const TAG_HANDLER: Field = {
 /** The name of a job's handler: its tag, or without one the name of its schedule. */
 export const handlerNameOf = (job: ReceivedMessage): string | undefined => job.tag ?? job.schedule?.name;
 
-type WorkerSettings = AttemptSettings & { readonly ofTags: ReadonlyMap<string, AttemptSettings> };
+type WorkerSettings = AttemptSettings & {
+  readonly ofTags: ReadonlyMap<string, AttemptSettings>;
+  readonly ordered: boolean;
+  readonly isByKey: boolean;
+};
 
 export function attemptSettingsOf(worker: WorkerSettings, job: ReceivedMessage): AttemptSettings {
   if (worker.ofTags.size === 0 || !job.hasSoundProperties) return worker;
@@ -59,4 +65,4 @@ export function attemptSettingsOf(worker: WorkerSettings, job: ReceivedMessage):
 
 /** The setting of the group overrides the options. */
 export const maxAttemptsOf = (worker: WorkerSettings, job: PoppedMessage): number =>
-  job.delivery.controls?.maxAttempts ?? attemptSettingsOf(worker, job).maxAttempts;
+  attemptLimitOf(attemptSettingsOf(worker, job).maxAttempts, worker.ordered || worker.isByKey, job.delivery.controls);

@@ -92,6 +92,9 @@ function firstCause(
   const absence = absenceText(facts);
   if (absence !== null) return known(absence);
 
+  // The figures would show only a retry, which looks harmless.
+  if (queue?.trouble?.kind === 'blocked') return { text: troubleCause(queue.trouble), kind: 'measured' };
+
   const ofDeadLetters = deathsCause(queue ?? stream, symptoms.oldestMs);
   if (ofDeadLetters !== null) return ofDeadLetters;
 

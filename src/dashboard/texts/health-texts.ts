@@ -41,7 +41,10 @@ const OF_JOBS: Readonly<Record<Trouble, Words>> = {
     title: 'A worker fails',
     cause: 'One worker fails every job, while others finish theirs. Restart it, or roll it back.',
   },
-  blocked: { title: 'Blocked key', cause: 'Jobs wait behind a failed, slow or waiting job of their ordering key.' },
+  blocked: {
+    title: 'Blocked key',
+    cause: 'A job keeps failing, is slow or waits, and the later jobs of its ordering key cannot pass it.',
+  },
   partlyFailing: {
     title: 'Retries pile up',
     cause: 'Some jobs keep failing while others are finished. Look for a tag or key that they share.',

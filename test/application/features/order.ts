@@ -3,13 +3,18 @@ import { type Job, mostAtOnce, runsOf } from '../account.ts';
 import type { Feature } from '../feature.ts';
 import { fencingLosesNoWrite, withinDeadline } from '../fencing.ts';
 
-export const order: Feature<{ readonly failsOnce: boolean }> = {
+/** More failures than a job without order survives. */
+const OUTAGE = 18;
+
+export const order: Feature<{ readonly failures: number }> = {
   name: 'order',
-  promise: 'with order by key, the jobs of a key run one at a time, in the order of the calls, and with rising tokens',
+  promise:
+    'with order by key, the jobs of a key run one at a time, in order also after an outage, and with rising tokens',
   queues: ['tracking'],
   async round(stage) {
+    const failuresOf = (at: number): number => (at === 0 ? OUTAGE : Number(stage.random.chance(0.1)));
     const add = (_: unknown, at: number) =>
-      stage.add({ failsOnce: stage.random.chance(0.1) }, { orderingKey: `parcel-${at % 3}` });
+      stage.add({ failures: failuresOf(at) }, { orderingKey: `parcel-${at % 3}` });
     const jobs: Job[] = await Promise.all(Array.from({ length: 15 }, add));
     await stage.untilRun('finished', ...jobs);
     for (const ofKey of Map.groupBy(
@@ -23,8 +28,9 @@ export const order: Feature<{ readonly failsOnce: boolean }> = {
       );
     }
   },
-  handle({ data, attempts }) {
-    if (data.failsOnce && attempts === 0) throw new Error('the carrier is down');
+  handle({ data, attempts }, { context }) {
+    if (data.failures === OUTAGE) context.retryDelayMs = 10;
+    if (attempts < data.failures) throw new Error('the carrier is down');
   },
   audit(jobs, { hurriedChanges }) {
     const timely = withinDeadline(jobs, hurriedChanges);

@@ -1,51 +1,162 @@
-import { expect, test, vi } from 'vitest';
-import { NO_METRICS } from '../../../src/broker/ports.ts';
+/** The order that one worker asks for applies to every pop of its group. */
+import { expect, test } from 'vitest';
+import { openCore } from '../../../src/client/open-core.ts';
+import type { JobQueue, PoppedMessage, WorkOptions } from '../../../src/index.ts';
+import { Op } from '../../../src/protocol/operations.ts';
+import { HttpWorker, SocketlessHttp } from '../../tools/support/http-jobs.ts';
 import { type Cluster, simulate } from './cluster.ts';
 
-const WARNING = /of consumer group steps takes jobs of steps without `ordered`.*ledgermq group set steps --order key/;
+const WORK_MS = 1_000;
+/** Longer than a new leader waits for the workers of the earlier one, and than a pop is parked. */
+const SETTLED_MS = 60_000;
+const WARNING = /gets the jobs of steps as with `ordered: ('key'|true)`.*false ends the order/;
 
-test.each([
-  ['key', false],
-  [false, 'key'],
-  [true, false],
-] as const)('workers with ordered: %s and %s keep working, and each is warned once', (first, second) =>
-  simulate(1, ['a'], async ({ client, sleep, warnings }) => {
-    using event = vi.spyOn(NO_METRICS, 'event');
-    await client().admin().createTopic('steps', { queues: 1 });
-    const handler = vi.fn();
-    for (const ordered of [first, second]) await client().jobs('steps').work(handler, { ordered });
-    const steps = client().jobs('steps');
-    for (let i = 0; i < 10; i++) {
-      await steps.add('x', { orderingKey: 'k' });
-      await sleep(20_000);
-    }
+async function sceneOf(cluster: Cluster) {
+  const app = cluster.client();
+  await app.admin().createTopic('steps', { queues: 1 });
+  const steps = app.jobs('steps');
+  const runs = { now: 0, most: 0, ended: 0 };
+  const run = async (): Promise<void> => {
+    runs.most = Math.max(runs.most, ++runs.now);
+    await cluster.sleep(WORK_MS);
+    runs.now--;
+    runs.ended++;
+  };
+  const work = (options: WorkOptions = {}) => cluster.client().jobs('steps').work(run, options);
 
-    expect(handler).toHaveBeenCalledTimes(10);
-    expect(event.mock.calls.filter(([name]) => name === 'worker breaks the order')).toHaveLength(1);
-    expect(warnings).toEqual([expect.stringMatching(WARNING), expect.stringMatching(WARNING)]);
-  }),
-);
+  /** @returns how many of these jobs have run at once */
+  const overlapOf = async (keys: readonly string[], queue: JobQueue = steps): Promise<number> => {
+    Object.assign(runs, { most: 0, ended: 0 });
+    await queue.addMany(keys.map((orderingKey) => ({ body: 'x', orderingKey })));
+    await cluster.sleep(SETTLED_MS);
+    expect(runs.ended).toBe(keys.length);
+    return runs.most;
+  };
+  const restart = async (): Promise<void> => {
+    cluster.kill('a');
+    cluster.start('a');
+    await cluster.sleep(SETTLED_MS);
+  };
+  return { ...cluster, app, run, work, overlapOf, restart };
+}
+type Scene = Awaited<ReturnType<typeof sceneOf>>;
 
-const HARMLESS: Record<string, (app: ReturnType<Cluster['client']>, cluster: Cluster) => Promise<unknown>> = {
-  'has closed': async (app, { sleep }) => {
-    await using _worker = await app.jobs('steps').work(() => {});
-    await sleep(1_000);
-  },
-  'reads another topic': (app) => app.jobs('other', { group: 'steps' }).work(() => {}),
-  "obeys the group's order": async (app) => {
-    await app.jobs('steps').work(() => {});
-    await app.admin().setGroupSettings('steps', { order: 'key' });
+const inScene = (run: (scene: Scene) => Promise<void>, settings: object = {}): Promise<void> =>
+  simulate(1, ['a'], async (cluster) => run(await sceneOf(cluster)), settings);
+
+const ONE_KEY = ['k', 'k', 'k', 'k', 'k', 'k'];
+const TWO_KEYS = ['k', 'l', 'k', 'l', 'k', 'l'];
+
+/** Each begins to take jobs without naming an order. */
+const FOLLOWERS: Record<string, (scene: Scene) => unknown> = {
+  'a worker': ({ work }) => work(),
+  'workers over HTTP': ({ client, run }) =>
+    ['w1', 'w2', 'w3'].map(
+      (name) =>
+        new HttpWorker(new SocketlessHttp(client()), 'steps', `worker=${name}`, () => run().then(() => ['finish', ''])),
+    ),
+  'a program that pops': ({ client, run }) => {
+    const consumer = client().popConsumer({ group: 'steps', topic: 'steps', consumeFromWhere: 'first' });
+    const finish = (job: PoppedMessage) => run().then(() => job.ack());
+    void (async () => {
+      for (;;) for (const job of await consumer.pop(10).catch(() => [])) void finish(job);
+    })();
   },
 };
+const CASES = Object.keys(FOLLOWERS).flatMap((follower) =>
+  (['key', true] as const).map((each) => [follower, each] as const),
+);
 
-test.each(Object.entries(HARMLESS))('a worker without order causes no warning if it %s', (_, begin) =>
-  simulate(1, ['a'], async (cluster) => {
-    const app = cluster.client();
-    for (const topic of ['steps', 'other']) await app.admin().createTopic(topic, { queues: 1 });
-    await begin(app, cluster);
-    await app.jobs('steps').work(() => {}, { ordered: 'key' });
-    await cluster.sleep(60_000);
+test.each(CASES)('%s keeps the order of a worker with ordered: %s, also after it and its leader', (follower, ordered) =>
+  inScene(async (scene) => {
+    await FOLLOWERS[follower]?.(scene);
+    expect(await scene.overlapOf(ONE_KEY)).toBeGreaterThan(1);
 
-    expect(cluster.warnings).toEqual([]);
+    const worker = await scene.work({ ordered });
+    await scene.sleep(100);
+    expect(await scene.overlapOf(ONE_KEY)).toBe(1);
+
+    await worker.close();
+    await scene.restart();
+    expect(await scene.overlapOf(ONE_KEY)).toBe(1);
+    expect(await scene.overlapOf(TWO_KEYS)).toBe(ordered === 'key' ? 2 : 1);
   }),
 );
+
+test.each([
+  ['key', false, ONE_KEY],
+  [true, false, TWO_KEYS],
+  [true, 'key', TWO_KEYS],
+] as const)('ordered: %s outranks %s, with one warning, until its workers have left', (strict, weak, keys) =>
+  inScene(async ({ work, overlapOf, restart, sleep, warnings }) => {
+    const worker = await work({ ordered: strict, onError: () => {} });
+    await work({ ordered: weak, onError: () => {} });
+    await sleep(SETTLED_MS);
+    expect(await overlapOf(keys)).toBe(1);
+    expect(warnings).toEqual([expect.stringMatching(WARNING)]);
+
+    await restart();
+    expect(await overlapOf(keys)).toBe(1);
+
+    await worker.close();
+    await sleep(SETTLED_MS);
+    expect(await overlapOf(keys)).toBeGreaterThan(1);
+  }),
+);
+
+test('an order that has ended stays ended after a restart', () =>
+  inScene(async ({ work, overlapOf, restart, sleep }) => {
+    for (const ordered of ['key', false] as const) {
+      await using _worker = await work({ ordered });
+      await sleep(SETTLED_MS);
+    }
+    await restart();
+    await work();
+    expect(await overlapOf(ONE_KEY)).toBe(ONE_KEY.length);
+  }));
+
+test('an order ends with its group', () =>
+  inScene(async ({ app, work, overlapOf, sleep }) => {
+    const worker = await work({ ordered: 'key' });
+    await overlapOf(ONE_KEY);
+    await worker.close();
+    await sleep(SETTLED_MS);
+    await app.admin().deleteGroup('steps');
+
+    await work();
+    await sleep(SETTLED_MS);
+    expect(await overlapOf(ONE_KEY)).toBe(ONE_KEY.length);
+  }));
+
+test("an order applies neither to the group's other topics nor to the topic's other groups", () =>
+  inScene(async ({ app, run, overlapOf, warnings }) => {
+    await app.jobs('steps').work(() => {}, { ordered: 'key' });
+    await app.admin().createTopic('other', { queues: 1 });
+    const other = app.jobs('other', { group: 'steps' });
+    await other.work(run);
+    expect(await overlapOf(ONE_KEY, other)).toBe(ONE_KEY.length);
+
+    await app.popConsumer({ group: 'audit', topic: 'steps', consumeFromWhere: 'first', handler: run }).start();
+    expect(await overlapOf(ONE_KEY)).toBe(ONE_KEY.length);
+    expect(warnings).toEqual([]);
+  }));
+
+test("the group's setting outranks its workers, without a warning", () =>
+  inScene(async ({ app, work, overlapOf, warnings }) => {
+    await app.admin().setGroupSettings('steps', { order: 'key' });
+    await work({ ordered: true });
+    await work();
+    expect(await overlapOf(TWO_KEYS)).toBe(2);
+    expect(warnings).toEqual([]);
+  }));
+
+test('below feature level 14, the leader applies the order without storing it', () =>
+  inScene(
+    async ({ options, work, overlapOf }) => {
+      await openCore(options, 'admin').askLeader('a', Op.featureLevelRaise, { level: 13 });
+      await work();
+      await work({ ordered: 'key' });
+      expect(await overlapOf(ONE_KEY)).toBe(1);
+    },
+    { featureLevelAutoRaise: 'off' },
+  ));

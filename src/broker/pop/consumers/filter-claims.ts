@@ -9,30 +9,23 @@ const MAX_CLAIMANTS = 100_000;
 
 type Filter = Pick<PopRequest, 'tagHashes' | 'tags' | 'filter'>;
 /** A connection, or the id of a consumer that pops through gateways. */
-export type Claimant = Session | string;
+type Claimant = Session | string;
 
 interface Claim {
   filter: Filter;
   /** With the monotonic ms at which each is taken for gone. */
   readonly claimants: Map<Claimant, number>;
-  /** The last claimants that have popped with and without order. */
-  ordered: Claimant | null;
-  unordered: Claimant | null;
 }
-
-type MixedOrderListener = (request: PopRequest, ordered: Claimant, unordered: Claimant) => void;
 
 /**
  * The filter with which each group pops each topic. A consumer acknowledges what its filter rejects, so two with
  * different filters would discard each other's messages. The first filter holds until its last consumer is gone.
- * Consumers that differ only in `ordered` are served, and reported.
  *
  * This is only the leader's memory. So a consumer says if it was refused, and a new leader gives the others time to
  * claim first.
  */
 export class FilterClaims {
   readonly #clock: Pick<Clock, 'monotonicMs'>;
-  readonly #onMixedOrder: MixedOrderListener;
   readonly #claims = new Map<string, Claim>();
   #claimants = 0;
   #sweepMs = 0;
@@ -41,9 +34,8 @@ export class FilterClaims {
    */
   #completeMs: number | null = null;
 
-  constructor(clock: Pick<Clock, 'monotonicMs'>, onMixedOrder: MixedOrderListener) {
+  constructor(clock: Pick<Clock, 'monotonicMs'>) {
     this.#clock = clock;
-    this.#onMixedOrder = onMixedOrder;
   }
 
   /** @param endMs when the pop's wait ends @returns why the pop must be refused; null if it has the group's filter */
@@ -53,7 +45,7 @@ export class FilterClaims {
     const key = keyOf(request.group, request.topic);
     if (request.wasRefused === true && !this.#claims.has(key) && !this.#isComplete) return newLeaderText(request);
     const id = request.consumer?.id;
-    const claim = this.#claims.get(key) ?? { filter: request, claimants: new Map(), ordered: null, unordered: null };
+    const claim = this.#claims.get(key) ?? { filter: request, claimants: new Map() };
     if (!isSame(claim.filter, request)) {
       // An id names one consumer, which may change its filter. A connection can have several.
       for (const [other, untilMs] of claim.claimants)
@@ -69,28 +61,13 @@ export class FilterClaims {
       Math.max(beforeMs ?? 0, endMs + (id === undefined ? POP_CONSUMER_SILENCE_MS : POLL_GAP_MS)),
     );
     this.#claims.set(key, claim);
-    this.#compareOrder(claim, id ?? session, request);
     return null;
-  }
-
-  #compareOrder(claim: Claim, claimant: Claimant, request: PopRequest): void {
-    if (request.ordered) claim.ordered = claimant;
-    else claim.unordered = claimant;
-    const { ordered, unordered, claimants } = claim;
-    if (ordered === null || unordered === null) return;
-
-    const other = request.ordered ? unordered : ordered;
-    if (other !== request.consumer?.id && this.#isPresent(other, claimants.get(other) ?? 0))
-      this.#onMixedOrder(request, ordered, unordered);
-    else claim[request.ordered ? 'unordered' : 'ordered'] = null;
   }
 
   /** The consumer of this connection has closed. */
   release(session: Session, group: string, topic: string): void {
     const claim = this.#claims.get(keyOf(group, topic));
     if (claim?.claimants.delete(session) === true) this.#claimants--;
-    if (claim?.ordered === session) claim.ordered = null;
-    if (claim?.unordered === session) claim.unordered = null;
   }
 
   /** Forgets the consumers that are gone, unless that was done a short time ago. */

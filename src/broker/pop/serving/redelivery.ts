@@ -9,7 +9,11 @@
  *  2. The last attempt of a suspect is isolated. A handler consumer lets its other handlers end, and reports when it
  *     begins. For the other kinds, the delivery is the beginning.
  *  3. Only a death in isolation makes a dead letter. After any other, the last attempt is repeated.
+ *
+ * A dead letter lets the later messages of its key pass. So with an order, a consumer without a limit of its own gives
+ * up a message only for deaths in a row, however often it has failed.
  */
+import { MAX_POP_ATTEMPTS, type PopRequest } from '../../../protocol/operations/pops.ts';
 import { CONSUMER_DIED } from '../../../protocol/operations/retries.ts';
 import { type Checkpoint, Phase } from '../state/checkpoints.ts';
 
@@ -18,9 +22,27 @@ const MAX_SPREAD_MS = 60_000;
 
 export const isSuspect = (deaths: number): boolean => deaths >= DEATHS_OF_SUSPECT;
 
+/** The fields of a pop, as it is served, that limit the deliveries of a message. */
+type Limit = Pick<PopRequest, 'maxAttempts' | 'maxDeaths' | 'ordered' | 'byKey'>;
+
+/** @param maxAttempts the setting of the group, which replaces the consumer's limits */
+export function withGroupLimit<T extends Limit>(request: T, maxAttempts: number | undefined): T {
+  return maxAttempts === undefined ? request : { ...request, maxAttempts, maxDeaths: undefined };
+}
+
+/** @returns undefined if all attempts count */
+const maxDeathsOf = ({ maxDeaths, ordered, byKey }: Limit): number | undefined =>
+  ordered || byKey !== undefined ? maxDeaths : undefined;
+
+/** Whether the message is given up if its consumer dies in this delivery. The counts are those before it. */
+function isLast(attempts: number, deaths: number, limit: Limit): boolean {
+  const maxDeaths = maxDeathsOf(limit);
+  return maxDeaths === undefined ? attempts + 1 >= limit.maxAttempts : deaths + 1 >= maxDeaths;
+}
+
 /** @param attempts before the delivery */
-export const isIsolated = (attempts: number, deaths: number, maxAttempts: number): boolean =>
-  isSuspect(deaths) && attempts + 1 >= maxAttempts;
+export const isIsolated = (attempts: number, deaths: number, limit: Limit): boolean =>
+  isSuspect(deaths) && isLast(attempts, deaths, limit);
 
 /** Whether the next delivery of a checkpoint is that of a suspect, provided that its consumer has died. */
 export const mayBeSuspect = ({ delivery, isHeld }: Checkpoint): boolean => isSuspect(delivery.deaths + Number(isHeld));
@@ -43,21 +65,22 @@ export interface Spent {
 /** @param hasDied whether the consumer has died, if one held the checkpoint */
 export function nextStep(
   { attempts, delivery, isHeld }: Checkpoint,
-  maxAttempts: number,
+  limit: Limit,
   hasDied: boolean,
 ): Redelivery | Spent {
   // Below feature level 8, a message that waited for its retry looks like one whose consumer has died.
   const isKnown = delivery.sinceMs !== 0;
   const isDeath = isKnown && isHeld && hasDied;
-  const wasLast = attempts + 1 >= maxAttempts;
+  const counts = isDeath || maxDeathsOf(limit) === undefined;
+  const wasLast = counts && isLast(attempts, delivery.deaths, limit);
   if (wasLast && (!isDeath || delivery.phase === Phase.isolated)) {
     const reason = spentReason(isDeath, isHeld);
     return { isSpent: true, reason: isKnown ? reason : undefined };
   }
 
   const deaths = deathsAfter(delivery.deaths, isDeath, isHeld);
-  const next = wasLast ? attempts : attempts + 1;
-  return { isSpent: false, attempts: next, deaths, isIsolated: isIsolated(next, deaths, maxAttempts) };
+  const next = wasLast ? attempts : Math.min(attempts + 1, MAX_POP_ATTEMPTS - 1);
+  return { isSpent: false, attempts: next, deaths, isIsolated: isIsolated(next, deaths, limit) };
 }
 
 function spentReason(isDeath: boolean, isHeld: boolean): string {

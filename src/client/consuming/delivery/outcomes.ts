@@ -1,5 +1,6 @@
 import type { Random } from '../../../io/random.ts';
 import { retryDelayOf } from '../../../protocol/operations/group-controls.ts';
+import { levelDelayMs } from '../../attempts/retry-backoff.ts';
 import { isLastAttempt, type Verdict } from '../../attempts/verdict.ts';
 import { backoffMs } from '../../backoff.ts';
 import type { ReceivedMessage } from '../../message.ts';
@@ -157,9 +158,10 @@ export class Outcomes {
   }
 
   /** Delay before a retry in place. It is never 0, or a handler that always fails would keep the process busy. */
-  #delayMs({ failures }: Attempt, { delayMs, suspendMs }: RetryRequest): number {
+  #delayMs({ failures }: Attempt, { delayLevel, delayMs, suspendMs }: RetryRequest): number {
     const { ordered, inPlaceBackoff, groupSettings } = this.#settings;
     if (delayMs === null && suspendMs !== null && ordered) return suspendedMs(suspendMs);
+    if (delayLevel > 0) return levelDelayMs(delayLevel);
     const wantedMs =
       delayMs ?? retryDelayOf(groupSettings, failures) ?? backoffMs(inPlaceBackoff, failures - 1, this.#ports.random);
     return Math.max(ordered ? MIN_SUSPEND_MS : 1, wantedMs);

@@ -5,7 +5,12 @@ import { ROOM_BELOW_V10, WaitingRoom } from '../../../../src/broker/pop/state/wa
 import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { encodeCommand } from '../../../../src/broker/state/commands.ts';
 import { ReceivedBatch } from '../../../../src/client/message.ts';
-import type { PopDescription, PopRequest, PopResponse } from '../../../../src/protocol/operations/pops.ts';
+import {
+  POP_CONSUMER_SILENCE_MS,
+  type PopDescription,
+  type PopRequest,
+  type PopResponse,
+} from '../../../../src/protocol/operations/pops.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { Property } from '../../../../src/protocol/properties.ts';
 import { EntryType } from '../../../../src/replica/types.ts';
@@ -239,11 +244,21 @@ describe('limits', () => {
 });
 
 describe('other kinds of pop', () => {
-  test('a pop without order gets the waiting messages before later ones', async () => {
-    const broker = brokerWith('aaba');
-    await broker.take();
+  /** A consumer pops these keys and closes, at a leader that has led long enough to let a weaker order follow. */
+  async function afterPopOf(keys: string, wanted: Partial<PopRequest>): Promise<KeyBroker> {
+    const broker = new KeyBroker(1);
+    await broker.take(wanted);
+    broker.pass(POP_CONSUMER_SILENCE_MS);
+    broker.store(keys);
+    await broker.take(wanted);
+    broker.ask(broker.consumer, Op.popEnd, { group: 'g', topic: 'T' });
+    return broker;
+  }
+
+  test('a pop that ends the order gets the waiting messages before later ones', async () => {
+    const broker = await afterPopOf('aaba', BY_KEY);
     broker.store('a');
-    expect(await broker.drain({})).toEqual([[1, 3], [4]]);
+    expect(await broker.drain({ isUnordered: true })).toEqual([[1, 3], [4]]);
   });
 
   test('a pop in the order of the queue gets them when the earlier deliveries are done', async () => {
@@ -255,8 +270,7 @@ describe('other kinds of pop', () => {
   });
 
   test('messages that were popped in the order of the queue come again key by key', async () => {
-    const broker = brokerWith('abaac');
-    await broker.take({ ordered: true, maxMessages: 4 });
+    const broker = await afterPopOf('abaac', { ordered: true, maxMessages: 4 });
     broker.pass(INVISIBLE_MS);
     const taken = [await broker.take(), await broker.take(), await broker.take()];
     expect(taken.map(offsetsOf).sort((a, b) => (a[0] ?? -1) - (b[0] ?? -1))).toEqual([[], [0, 1], [4]]);
