@@ -40,7 +40,7 @@ export interface DeadLetterChanges {
 
 /** replayMessage() checks the parts of the message as send() does. */
 const CHANGES = new Shape<DeadLetterChanges>('the changes of a replay', {
-  body: asGiven('a string, a Uint8Array, or an object that is sent as JSON'),
+  body: { allowed: 'a string, a Uint8Array, or an object that is sent as JSON', read: (body) => body },
   properties: asGiven('an object of strings'),
   tag: text,
   keys: asGiven('a list of strings'),
