@@ -211,6 +211,26 @@ describe('tracing', () => {
     expect(active).toMatchObject([{ name: 'process t', ended: true }]);
   });
 
+  test("a worker's batch has one span with links, and nothing of the trace in which the worker was made", async () => {
+    const deliveries = [true];
+    const { clock, core } = popGroups(['a'], () => deliveries.pop() === true, { mostGiven: 3 });
+    const calls: object[] = [];
+    const batchHandler = ({ length }: readonly unknown[]) =>
+      void calls.push({ length, span: api.trace.getActiveSpan(), baggage: api.propagation.getActiveBaggage() });
+    const traced = Object.assign(core, { tracing: new Tracing(api, clock, 'me', new Warnings(clock)) });
+    const baggage = api.propagation.createBaggage({ tenant: { value: 'acme' } });
+    const outer = api.trace.setSpan(api.context.active(), api.trace.getTracer('test').startSpan('outer'));
+    await api.context.with(api.propagation.setBaggage(outer, baggage), () =>
+      new PopConsumer(traced, { group: 'g', topic: 't', batchHandler }).start(),
+    );
+    await clock.run(1_000);
+
+    const processed = spans.named('process t');
+    expect(calls).toEqual([{ length: 3, span: processed[0], baggage: undefined }]);
+    expect(processed.map(parentOf)).toEqual(['root']);
+    expect(processed[0]?.links.map(({ context }) => context.spanId)).toEqual(spans.named('receive t').map(idOf));
+  });
+
   test('a call with several messages is linked to each', async () => {
     const { group, client } = setup();
     const producer = client.producer();
