@@ -335,6 +335,10 @@ test.each<[string, () => unknown]>([
     '@OnMessage() can only decorate a method that is not static',
     () => OnMessage({ group: 'g' })(class {}, 'take', { value: () => 1 }),
   ],
+  [
+    'Service.take(): the method is a generator',
+    () => OnMessage({ group: 'g', topic: 't0' })(class Service {}.prototype, 'take', { value: function* () {} }),
+  ],
   ['@OnMessage() can only decorate a method', () => OnMessage({ group: 'g' })({}, 'field', undefined as never)],
   [
     'useClass: options of forRootAsync() have no such field; use useFactory',

@@ -25,6 +25,7 @@ import {
   withMethods,
   word,
 } from './field.ts';
+import { HANDLER } from './handler-field.ts';
 import { Shape } from './shape.ts';
 
 /** RocketMQ has the same limits for the threads of a consumer and for the messages in one call. */
@@ -125,8 +126,8 @@ export const CONSUMER_OPTIONS = new Shape<ConsumerOptions>(
   'consumer options',
   {
     ...COMMON_CONSUMER_FIELDS,
-    handler: callable(),
-    batchHandler: callable(),
+    handler: HANDLER,
+    batchHandler: HANDLER,
     batchSize: whole(1, MAX_CONSUME_BATCH, 'messages'),
     batchWaitMs: milliseconds(0, MAX_BATCH_WAIT_MS),
     onAssigned: backgroundFunction(),

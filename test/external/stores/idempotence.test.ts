@@ -132,6 +132,16 @@ describe('Redis: SET NX with an expiry', () => {
     expect(handled).toEqual({ kept: 1, expired: 2, lost: 2 });
   });
 
+  test.each(['{"id":7}', '', undefined])('the result %o lasts as long as its mark', async (result) => {
+    const store = new RedisMarks(redis, { prefix: `of-${result}:` });
+    await store.complete('cg/k', 60_000, result);
+
+    expect(await store.resultOf('cg/k')).toBe(result);
+    // Clients of older releases take any other value for a claim.
+    expect(await redis.get(`of-${result}:cg/k`)).toBe('done');
+    if (result !== undefined) expect(await redis.pttl(`of-${result}:result:cg/k`)).toBeGreaterThan(60_000);
+  });
+
   test('claims: one of many, by its owner alone renewed and released, ended by its lease', async () => {
     const store = new RedisMarks(redis);
     const claims = await Promise.all(['a', 'b', 'c', 'd'].map((owner) => store.claim('cg/k', owner, 60_000)));

@@ -18,6 +18,7 @@ test.each<[string, JobHandler, TestJob, object]>([
     { state: 'finished', result: ['1970-01-01T00:00:00.000Z'] },
   ],
   ['throws', fail, { attempt: 2 }, { state: 'retrying', delayMs: 1_400, error, reason }],
+  ['calls fail()', (job) => fail().catch(job.fail), {}, { state: 'retrying', delayMs: 700, error, reason }],
   ['throws in its last attempt', fail, { attempt: 3 }, { state: 'deadLetter', error, reason }],
   [
     'acknowledges and then throws',
@@ -44,6 +45,9 @@ test.each<[string, JobHandler, string]>([
   ['a NonRetryableError', () => Promise.reject(new NonRetryableError('no')), 'deadLetter'],
   ['a result that is no JSON', () => new Set(), 'deadLetter'],
   ["RocketMQ's word for a failure", () => 'RECONSUME_LATER', 'retrying'],
+  ['a result for ack() that is no JSON', (job) => job.ack(new Set()), 'deadLetter'],
+  ['a rejected promise in a list', () => [fail()], 'retrying'],
+  ['a returned generator', () => (function* () {})(), 'retrying'],
   ['the end of its time', () => new Promise(() => {}), 'retrying'],
 ])('%s means what it means to a worker', async (_title, handler, state) => {
   const onError = vi.fn();

@@ -69,8 +69,10 @@ export class Outcomes {
     let firstRetry: RetryRequest | null = null;
     for (const [{ retry, failure, error }, alike] of this.#byVerdict(messages, verdicts)) {
       const attempt = attemptAt(queue, alike, failures + 1);
-      if (retry !== null) countAttempt(alike, 1);
-      if (failure !== null) this.report(attempt, retry, failure.reason);
+      if (retry !== null) {
+        countAttempt(alike, 1);
+        this.report(attempt, retry, failure?.reason);
+      }
 
       const isRetriedInPlace = retry !== null && this.#takerOf(alike, retry) === null;
       const hasOvertaken: boolean = retry === null && firstRetry !== null;
@@ -83,10 +85,7 @@ export class Outcomes {
     if (firstRetry !== null) this.fail(attemptAt(queue, repeated, failures + 1), firstRetry, null);
   }
 
-  /**
-   * After a handler has sorted its batch, messages with one verdict need not be neighbours. In order, only neighbours
-   * go together.
-   */
+  /** Groups the messages that share a verdict. In order, only neighbours go together. */
   #byVerdict(messages: Messages, verdicts: readonly Verdict[]): Iterable<readonly [Verdict, Messages]> {
     if (!this.#settings.ordered) return Map.groupBy(messages, (_, index) => verdicts[index] as Verdict);
 
@@ -113,15 +112,11 @@ export class Outcomes {
     });
   }
 
-  /**
-   * Calls onError. The messages count the failed attempt already.
-   * @param retry null: they are finished despite the error
-   */
-  report({ queue, messages }: Attempt, retry: RetryRequest | null, error: unknown): void {
+  /** Calls onError. The messages count the failed attempt already. */
+  report({ queue, messages }: Attempt, retry: RetryRequest, error: unknown): void {
     const { onError } = this.#settings;
     const attempt = messages[0]?.reconsumeTimes ?? 1;
-    if (retry === null) onError(error);
-    else onError(error, failedAttempt([...messages], attempt, this.#isLast(retry, attempt) && queue.state !== 'lost'));
+    onError(error, failedAttempt([...messages], attempt, this.#isLast(retry, attempt) && queue.state !== 'lost'));
   }
 
   /** Retries messages, or gives them up. They count the failed attempt already. @param reason for a dead letter */
@@ -205,7 +200,7 @@ export class Outcomes {
   }
 }
 
-const isSuccess = ({ retry, failure }: Verdict): boolean => retry === null && failure === null;
+const isSuccess = ({ retry }: Verdict): boolean => retry === null;
 
 export function countAttempt(messages: Messages, change: 1 | -1): void {
   for (const message of messages) message.reconsumeTimes += change;
