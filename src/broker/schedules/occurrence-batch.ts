@@ -7,6 +7,7 @@ import { Property, resultProperties } from '../../protocol/properties.ts';
 import { encodeBatch } from '../../protocol/record-batch-encoder.ts';
 import { tagHash } from '../../protocol/tag-hash.ts';
 import type { TopicState } from '../topics/state/topics.ts';
+import type { ScheduleRow } from './state/schedules.ts';
 
 /**
  * An occurrence that is stored again after a restore from a backup has its former id, so consumers can recognise it.
@@ -16,9 +17,11 @@ function idOf(topic: string, name: string, dueMs: number, extraRun: number): Mes
   return { high: digest.subarray(0, MESSAGE_ID_HIGH_BYTES), low: digest.readUIntBE(MESSAGE_ID_HIGH_BYTES, 6) };
 }
 
-/** The id of the message for a time of the calendar. */
-export const occurrenceId = (topic: string, name: string, dueMs: number): string =>
-  formatMessageId(idOf(topic, name, dueMs, 0));
+/** The ids of the messages for which `skipIfUnfinishedIn` waits: the last occurrence, and the extra runs since then. */
+export function lastJobIds(topic: string, { name, lastDueMs, recentRuns }: ScheduleRow): string[] {
+  const jobs = lastDueMs === 0 ? recentRuns : [{ dueMs: lastDueMs, number: 0 }, ...recentRuns];
+  return jobs.map(({ dueMs, number }) => formatMessageId(idOf(topic, name, dueMs, number)));
+}
 
 /** Encodes the message of an occurrence as a batch without a sequence. */
 export function occurrenceBatch(topic: TopicState, template: MessageTemplate, occurrence: Occurrence): Uint8Array {

@@ -1,16 +1,29 @@
 import type { TopicState } from '../topics/state/topics.ts';
-import { occurrenceId } from './occurrence-batch.ts';
-import type { ScheduleRow } from './state/schedules.ts';
+import { lastJobIds } from './occurrence-batch.ts';
+import { hasRunToStore, lastStoredMs, type ScheduleRow } from './state/schedules.ts';
 
 /** Whether the group will certainly not get the message again by itself. */
 export type HasEnded = (topic: TopicState, id: string, group: string) => Promise<boolean>;
+
+/** @returns the id of the schedule's oldest last job that the group has not ended; null if it has ended all */
+export async function unfinishedJobOf(
+  hasEnded: HasEnded,
+  topic: TopicState,
+  row: ScheduleRow,
+  group: string,
+): Promise<string | null> {
+  for (const id of lastJobIds(topic.name, row)) {
+    if (!(await hasEnded(topic, id, group))) return id;
+  }
+  return null;
+}
 
 /** Further schedules wait for a later round. */
 const MAX_LOOKING = 64;
 
 /**
- * Finds out for the runner whether the last occurrence of a schedule is unfinished. That reads the log, so a later
- * round gets the answer.
+ * Finds out for the runner whether the last occurrence of a schedule, or an extra run since then, is unfinished. That
+ * reads the log, so a later round gets the answer.
  */
 export class Overlaps {
   readonly #hasEnded: HasEnded;
@@ -26,16 +39,19 @@ export class Overlaps {
 
   /** Each answer is given once, so that it is never old. @returns null until it is known */
   isUnfinished(topic: TopicState, row: ScheduleRow, group: string): boolean | null {
-    if (row.lastDueMs === 0) return false;
+    // The extra run goes first, and the next round looks it up.
+    if (hasRunToStore(row)) return null;
+    if (lastStoredMs(row) === 0) return false;
+
     const answers = this.#isUnfinished;
     const known = answers.get(row);
     if (typeof known === 'boolean') answers.delete(row);
     if (known !== undefined || this.#looking >= MAX_LOOKING) return known ?? null;
     answers.set(row, null);
     this.#looking++;
-    void this.#hasEnded(topic, occurrenceId(topic.name, row.name, row.lastDueMs), group)
-      .then((hasEnded) => {
-        answers.set(row, !hasEnded);
+    void unfinishedJobOf(this.#hasEnded, topic, row, group)
+      .then((id) => {
+        answers.set(row, id !== null);
         this.#onAnswer();
       })
       // The next round asks again, and the schedule shows as overdue meanwhile.

@@ -3,10 +3,9 @@ import type { ScheduleTiming } from '../../protocol/operations/schedules.ts';
 import type { BrokerContext } from '../context.ts';
 import { jobKeyOf } from '../jobs/health/attempts.ts';
 import { queueKeyOf } from '../jobs/health/state.ts';
-import { occurrenceId } from './occurrence-batch.ts';
 import type { Outlook } from './outlook.ts';
-import type { HasEnded } from './overlaps.ts';
-import { isRunning, type ScheduleRow } from './state/schedules.ts';
+import { type HasEnded, unfinishedJobOf } from './overlaps.ts';
+import { isRunning, lastStoredMs, type ScheduleRow } from './state/schedules.ts';
 
 /** Fewer skipped occurrences in a row are what `skipIfUnfinished` is for. */
 const MANY_SKIPS = 3;
@@ -16,6 +15,8 @@ const MIN_AGE_MS = 45_000;
 interface Stuck {
   readonly row: ScheduleRow;
   readonly group: string;
+  /** Of the job that does not end. */
+  readonly id: string;
 }
 
 const keyOf = ({ topicId, name, lastDueMs }: ScheduleRow): string => `${topicId} ${name} ${lastDueMs}`;
@@ -55,16 +56,17 @@ export class StuckSchedules {
     const { leadership, scheduler, state } = this.#context;
     const stuck: Stuck[] = [];
     for (const row of [...state.schedules.rows()]) {
-      if (this.#sound.has(row) || this.#outlook.nowMs() - row.lastDueMs < MIN_AGE_MS) continue;
+      if (this.#sound.has(row) || this.#outlook.nowMs() - lastStoredMs(row) < MIN_AGE_MS) continue;
       if (scheduler.shouldYield()) await scheduler.pause('background');
       if (!leadership.ready) return;
 
       const group = this.#suspectOf(row);
-      if (group === undefined || (await this.#hasLastEnded(row, group))) {
+      const id = group === undefined ? null : await this.#unfinishedJobOf(row, group);
+      if (group === undefined || id === null) {
         this.#sound.add(row);
         continue;
       }
-      stuck.push({ row, group });
+      stuck.push({ row, group, id });
     }
     this.#groups = new Map(stuck.map(({ row, group }) => [keyOf(row), group]));
     this.#watchProgress(stuck);
@@ -75,10 +77,10 @@ export class StuckSchedules {
     const { attempts } = observations;
     const byJob = new Map<string, number>();
     const byQueue = new Map<string, number>();
-    for (const { row, group } of stuck) {
+    for (const { row, group, id } of stuck) {
       const topic = state.topics.withId(row.topicId);
       if (topic === undefined) continue;
-      const job = jobKeyOf(group, occurrenceId(topic.name, row.name, row.lastDueMs));
+      const job = jobKeyOf(group, id);
       const queue = queueKeyOf(topic.id, group);
       // Before a job was watched, any report in its queue may have been its own.
       const progressMs = attempts.awaited.get(job) ?? attempts.of(state.groups.named(group), topic).progressMs;
@@ -89,21 +91,20 @@ export class StuckSchedules {
     this.#progressMs = byQueue;
   }
 
-  /** The group for which a schedule waits, if many occurrences have passed since the last one that it stored. */
+  /** The group for which a schedule waits, if many occurrences have passed since the last message that it stored. */
   #suspectOf(row: ScheduleRow): string | undefined {
     const { skipIfUnfinishedIn: group } = JSON.parse(row.timing) as ScheduleTiming;
-    if (group === undefined || !isRunning(row) || row.lastDueMs === 0) return undefined;
+    if (group === undefined || !isRunning(row) || lastStoredMs(row) === 0) return undefined;
     const calendar = this.#outlook.calendarOf(row.timing);
     const skippedMs =
-      calendar instanceof LedgerError ? undefined : calendar.from(row.lastDueMs, MANY_SKIPS + 1)[MANY_SKIPS];
+      calendar instanceof LedgerError ? undefined : calendar.from(lastStoredMs(row), MANY_SKIPS + 1)[MANY_SKIPS];
     return skippedMs !== undefined && skippedMs < row.nextDueMs ? group : undefined;
   }
 
   /** A job that cannot be read now holds up its schedule, too. */
-  async #hasLastEnded({ topicId, name, lastDueMs }: ScheduleRow, group: string): Promise<boolean> {
-    const topic = this.#context.state.topics.withId(topicId);
-    return (
-      topic === undefined || this.#hasEnded(topic, occurrenceId(topic.name, name, lastDueMs), group).catch(() => false)
-    );
+  async #unfinishedJobOf(row: ScheduleRow, group: string): Promise<string | null> {
+    const topic = this.#context.state.topics.withId(row.topicId);
+    const hasEnded: HasEnded = (...job) => this.#hasEnded(...job).catch(() => false);
+    return topic === undefined ? null : unfinishedJobOf(hasEnded, topic, row, group);
   }
 }

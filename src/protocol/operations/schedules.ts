@@ -13,6 +13,8 @@ export const MAX_SCHEDULE_TIME_MS = 32_503_680_000_000;
 export const MAX_CRON_CHARACTERS = 512;
 /** Extra runs of one schedule that are accepted and not stored yet. */
 export const MAX_WAITING_RUNS = 100;
+/** The newest extra runs of a schedule for which `skipIfUnfinishedIn` waits. */
+export const MAX_RECENT_RUNS = 16;
 /** Body, tag, keys and properties of a schedule's message together. */
 export const MAX_SCHEDULED_MESSAGE_BYTES = 16 * 1024;
 
@@ -56,8 +58,19 @@ const messageTemplate = map({
 });
 export type MessageTemplate = Value<typeof messageTemplate>;
 
+/** An extra run that was stored. Its due time and its number make the id of its message. */
+const storedRun = map({ dueMs: u53, number: u53 });
+export type StoredRun = Value<typeof storedRun>;
+
 /** What a schedule takes along to another broker group. A time of 0 stands for none. */
-const progressFields = { isPaused: bool, lastDueMs: u53, nextDueMs: u53, waitingRuns: int(0, MAX_WAITING_RUNS) };
+const progressFields = {
+  isPaused: bool,
+  lastDueMs: u53,
+  nextDueMs: u53,
+  waitingRuns: int(0, MAX_WAITING_RUNS),
+  /** The extra runs since the last occurrence, if any. From feature level 14 on; older brokers drop the field. */
+  recentRuns: optional(list(storedRun)),
+};
 
 const listedSchedule = map({
   topic: name,

@@ -1,5 +1,6 @@
+import type { StoredRun } from '../../../protocol/operations/schedules.ts';
 import { LevelOf } from '../../settings/state/feature-level.ts';
-import { command, flag, number, text } from '../../state/command.ts';
+import { command, field, flag, number, text } from '../../state/command.ts';
 
 const named = { topicId: number, name: text };
 const definition = { timing: text, message: text };
@@ -21,4 +22,11 @@ export const SCHEDULE_COMMANDS = {
   scheduleAdopt: command(196, LevelOf.schedules, { ...named, ...definition, ...progress }),
   /** Passes over occurrences that are too late to be stored. */
   scheduleSkip: command(197, LevelOf.schedules, { ...named, revision: number, nextDueMs: number }),
+  /** Like scheduleAdopt, for a schedule that has stored extra runs since its last occurrence. */
+  scheduleAdoptWithRuns: command(198, LevelOf.recentRuns, {
+    ...named,
+    ...definition,
+    ...progress,
+    recentRuns: field<readonly StoredRun[]>(),
+  }),
 };

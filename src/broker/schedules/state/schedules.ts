@@ -1,6 +1,7 @@
 import { type Budget, mapInSteps, type Task } from '../../../base/task.ts';
 import type { ErrorCode } from '../../../protocol/errors.ts';
 import type { Occurrence } from '../../../protocol/occurrence.ts';
+import { MAX_RECENT_RUNS, type StoredRun } from '../../../protocol/operations/schedules.ts';
 import type { AppliedEntry } from '../../../replica/types.ts';
 import { StateLimits } from '../../limits.ts';
 import { LevelOf } from '../../settings/state/feature-level.ts';
@@ -30,12 +31,16 @@ export interface ScheduleRow {
   /** Extra runs that were asked for, and how many of them are stored. */
   readonly runsAsked: number;
   readonly runsStored: number;
+  /** The newest extra runs since the last stored occurrence, oldest first. */
+  readonly recentRuns: readonly StoredRun[];
 }
 
-type PackedRow = readonly [number, string, string, string, number, boolean, boolean, number, number, number, number];
+type PackedFields = readonly [number, string, string, string, number, boolean, boolean, number, number, number, number];
+/** The due time and the number of each recent run follow, so a row without any has the format of earlier levels. */
+type PackedRow = readonly [...PackedFields, ...(readonly [number, number])[]];
 type ScheduleCommand = CommandsIn<typeof SCHEDULE_COMMANDS>;
 
-const UNUSED = { isPaused: false, isMoving: false, lastDueMs: 0, runsAsked: 0, runsStored: 0 } as const;
+const UNUSED = { isPaused: false, isMoving: false, lastDueMs: 0, runsAsked: 0, runsStored: 0, recentRuns: [] } as const;
 
 const keyOf = (topicId: number, name: string): string => `${topicId} ${name}`;
 const sizeOf = (row: ScheduleRow | undefined): number =>
@@ -47,6 +52,9 @@ export const isRunning = (row: ScheduleRow): boolean => !row.isPaused && !row.is
 /** The extra runs of a stopped schedule move with it, so they must not be stored here as well. */
 export const hasRunToStore = (row: ScheduleRow): boolean => !row.isMoving && row.runsAsked > row.runsStored;
 
+/** The due time of the last stored message, also of an extra run; 0 if there is none. */
+export const lastStoredMs = (row: ScheduleRow): number => row.recentRuns.at(-1)?.dueMs ?? row.lastDueMs;
+
 /** The schedules of a broker group, in the order of their creation. */
 export class Schedules implements LargeStateTable, CommandHandler<typeof SCHEDULE_COMMANDS> {
   readonly name = 'schedules';
@@ -54,11 +62,13 @@ export class Schedules implements LargeStateTable, CommandHandler<typeof SCHEDUL
   /** Counts the applied commands, so that the leader notices them. Not part of the state. */
   changes = 0;
   readonly #hasTopic: (topicId: number) => boolean;
+  readonly #featureLevel: () => number;
   readonly #rows = new Map<string, ScheduleRow>();
   #sizeBytes = 0;
 
-  constructor(hasTopic: (topicId: number) => boolean) {
+  constructor(hasTopic: (topicId: number) => boolean, featureLevel: () => number) {
     this.#hasTopic = hasTopic;
+    this.#featureLevel = featureLevel;
   }
 
   get size(): number {
@@ -86,7 +96,13 @@ export class Schedules implements LargeStateTable, CommandHandler<typeof SCHEDUL
   /** Records that the message of an awaited occurrence was placed in its queue. */
   record(topicId: number, { name, dueMs, nextDueMs, extraRun }: Occurrence): void {
     const row = this.get(topicId, name) as ScheduleRow;
-    this.#put(extraRun > 0 ? { ...row, runsStored: extraRun } : { ...row, lastDueMs: dueMs, nextDueMs });
+    if (extraRun === 0) {
+      this.#put({ ...row, lastDueMs: dueMs, nextDueMs, recentRuns: [] });
+      return;
+    }
+
+    const runs = this.#featureLevel() >= LevelOf.recentRuns ? [...row.recentRuns, { dueMs, number: extraRun }] : [];
+    this.#put({ ...row, runsStored: extraRun, recentRuns: runs.slice(-MAX_RECENT_RUNS) });
   }
 
   handle(command: ScheduleCommand, { index }: AppliedEntry): CommandResult {
@@ -98,7 +114,7 @@ export class Schedules implements LargeStateTable, CommandHandler<typeof SCHEDUL
   #apply(command: ScheduleCommand, revision: number): ErrorCode | null {
     const row = this.get(command.topicId, command.name);
     if (command.type === 'scheduleSet') return this.#set(command, row, revision);
-    if (command.type === 'scheduleAdopt') {
+    if (command.type === 'scheduleAdopt' || command.type === 'scheduleAdoptWithRuns') {
       if (row !== undefined && !row.isMoving) return null;
       const { type: _, waitingRuns: runsAsked, ...adopted } = command;
       return this.#put({ ...UNUSED, ...adopted, runsAsked, revision });
@@ -174,7 +190,7 @@ export class Schedules implements LargeStateTable, CommandHandler<typeof SCHEDUL
 
   *capture(budget: Budget): Task<CapturedTable> {
     const rows = yield* mapInSteps(budget, this.#rows.values(), packRow);
-    return CapturedTable.ofRows(rows, ([, , timing, message]) => 16 + (timing.length + message.length) / 32);
+    return CapturedTable.ofRows(rows, (row) => 5 + row.length + (row[2].length + row[3].length) / 32);
   }
 
   unpack(packed: unknown): void {
@@ -185,11 +201,26 @@ export class Schedules implements LargeStateTable, CommandHandler<typeof SCHEDUL
 function packRow(row: ScheduleRow): PackedRow {
   const { topicId, name, timing, message, revision, isPaused, isMoving, lastDueMs, nextDueMs, runsAsked, runsStored } =
     row;
-  return [topicId, name, timing, message, revision, isPaused, isMoving, lastDueMs, nextDueMs, runsAsked, runsStored];
+  const runs = row.recentRuns.map(({ dueMs, number }) => [dueMs, number] as const);
+  return [
+    topicId,
+    name,
+    timing,
+    message,
+    revision,
+    isPaused,
+    isMoving,
+    lastDueMs,
+    nextDueMs,
+    runsAsked,
+    runsStored,
+    ...runs,
+  ];
 }
 
-function unpackRow(packed: PackedRow): ScheduleRow {
-  const [topicId, name, timing, message, revision, isPaused, isMoving, lastDueMs, nextDueMs, runsAsked, runsStored] =
-    packed;
-  return { topicId, name, timing, message, revision, isPaused, isMoving, lastDueMs, nextDueMs, runsAsked, runsStored };
+function unpackRow([topicId, name, timing, message, revision, ...progress]: PackedRow): ScheduleRow {
+  const [isPaused, isMoving, lastDueMs, nextDueMs, runsAsked, runsStored, ...runs] = progress;
+  const recentRuns = runs.map(([dueMs, number]) => ({ dueMs, number }));
+  const definition = { topicId, name, timing, message, revision };
+  return { ...definition, isPaused, isMoving, lastDueMs, nextDueMs, runsAsked, runsStored, recentRuns };
 }

@@ -126,6 +126,35 @@ test('a schedule skips while its last job runs in the old group, and is a troubl
     await until(async () => (await troubles()).length === 0);
   }));
 
+test('a schedule skips while the first of its extra runs is unfinished, also after a restart and a move', () =>
+  inLab(async ({ app, queue, move, kill, start, sleep, until }) => {
+    const gate = Promise.withResolvers<void>();
+    const runs: string[] = [];
+    const problem = async () => (await queue.schedules())[0]?.problem;
+    await queue.setSchedule('count', { everyMs: 2_000, skipIfUnfinished: true });
+    await app.admin().pauseSchedule(queue.name, 'count');
+    await queue.work(async ({ schedule }) => {
+      if (runs.push(schedule?.isExtra ? 'extra' : 'due') === 1) await gate.promise;
+    });
+    for (const count of [1, 2]) {
+      await app.admin().runSchedule(queue.name, 'count');
+      await until(() => runs.length === count);
+    }
+
+    await app.admin().resumeSchedule(queue.name, 'count');
+    await sleep(10_000);
+    kill('a');
+    start('a');
+    await sleep(10_000);
+    await move('b');
+    await sleep(70_000);
+    expect([runs, await problem()]).toEqual([['extra', 'extra'], expect.stringContaining('it skips every occurrence')]);
+
+    gate.resolve();
+    await until(() => runs.includes('due'));
+    expect(await problem()).toBeNull();
+  }));
+
 test('what has moved is found at once while the old group is down, and nothing else passes for absent', () =>
   inLab(async ({ queue, move, kill, sleep, nowMs }) => {
     const stayed = await queue.add('x');

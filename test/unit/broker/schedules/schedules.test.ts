@@ -4,7 +4,7 @@ import { StateLimits } from '../../../../src/broker/limits.ts';
 import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { encodeCommand } from '../../../../src/broker/state/commands.ts';
 import { encodeOccurrence, OCCURRENCE_PROPERTY } from '../../../../src/protocol/occurrence.ts';
-import type { ScheduleTiming } from '../../../../src/protocol/operations/schedules.ts';
+import { MAX_RECENT_RUNS, type ScheduleTiming } from '../../../../src/protocol/operations/schedules.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { tagHash } from '../../../../src/protocol/tag-hash.ts';
 import { EntryType } from '../../../../src/replica/types.ts';
@@ -206,6 +206,22 @@ describe('changes', () => {
     expect(broker.placed.map(({ schedule }) => schedule?.isExtra)).toEqual([true, true, false]);
     expect(broker.dues(startMs)).toEqual([2_500, 2_500, 3_000]);
     expect(new Set(broker.placed.map(({ msgId }) => msgId)).size).toBe(3);
+  });
+
+  test.each([
+    [FEATURE_LEVELS.v13, 0],
+    [FEATURE_LEVELS.v14, MAX_RECENT_RUNS],
+  ])('at level %i, it remembers %i extra runs, also in a snapshot, until its next occurrence', (level, count) => {
+    const broker = new SchedulingBroker(level);
+    broker.set({ everyMs: 10_000, startAtMs: broker.nowMs + 10_000 });
+    for (let run = 0; run < 20; run++) broker.ask(broker.operator, Op.scheduleRun, NAMED);
+    broker.run(500);
+    broker.failOver();
+    const numbers = broker.shown()?.recentRuns?.map(({ number }) => number) ?? [];
+    expect(numbers).toEqual(Array.from({ length: count }, (_, i) => 21 - count + i));
+
+    broker.run(10_000);
+    expect(broker.shown()).not.toHaveProperty('recentRuns');
   });
 
   test('a stopped schedule stores nothing and refuses changes; its copy continues at its due time', () => {
