@@ -46,8 +46,7 @@ export async function measureNeighbour(options: QuotaBenchOptions): Promise<Quot
   await using operator = new LedgerClient({ endpoints });
   const admin = operator.admin();
   await admin.createTopic(TOPIC, { queues: 2 });
-  const { failed } = await admin.setQuota({ client: 'busy-*' }, { bytesPerSecond: quotaBytesPerS });
-  if (failed.length > 0) throw failed[0]?.error;
+  await admin.setQuota({ client: 'busy-*' }, { bytesPerSecond: quotaBytesPerS });
   await using neighbour = new LedgerClient({ endpoints, clientId: 'neighbour' });
   await using busy = new LedgerClient({ endpoints, clientId: 'busy-1' });
   const calm = neighbour.producer();

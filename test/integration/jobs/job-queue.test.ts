@@ -97,13 +97,20 @@ test('jobs are added while a broker group is down, and a later one registers the
     expect(await app.admin().describeGroup('mails')).toHaveLength(2);
   }));
 
-test('a group that is to begin at the end warns that it skips jobs until it is registered', () =>
+test('a group that is to begin at the end is registered in all broker groups or in none', () =>
   simulate(1, ['a', 'b'], async (cluster) => {
     const app = await withTopic(cluster);
     await cluster.sleep(2_000);
     cluster.kill('b');
-    await app.jobs('mails', { consumeFromWhere: 'last' }).add('a');
-    expect(cluster.warnings).toEqual([expect.stringContaining('skips the jobs')]);
+    const queueOf = (client: typeof app) => client.jobs('mails', { consumeFromWhere: 'last' });
+    await expect(queueOf(app).add('a')).rejects.toMatchObject({ code: 'NO_ROUTE' });
+
+    cluster.start('b');
+    await queueOf(app).add('b');
+    expect(await queueOf(app).counts()).toMatchObject({ waiting: 1 });
+
+    cluster.kill('b');
+    await queueOf(cluster.client()).add('c');
   }));
 
 test('jobs that wait for the registration keep their order, and close() stores them', () =>

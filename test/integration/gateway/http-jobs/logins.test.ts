@@ -121,17 +121,22 @@ test('a job whose password changes during its upload gets 401, not a timeout', a
   expect(await answer).toMatch(/^HTTP.1.1 401/);
 }, 120_000);
 
-test('a sender is told that its queue is not registered', async () => {
+test('jobs are refused until their queue is registered, or a worker has run', async () => {
   await admin.admin().createTopic('bare');
   await admin
     .admin()
     .users()
     .create('sender', { password: 'secret', permissions: [{ resource: 'Topic:*', actions: ['Pub'] }] });
-  const { status, headers } = await call(broker.port, 'POST bare/jobs', { auth: 'sender:secret' });
-  expect([status, headers['ledgermq-warning']]).toEqual([
-    201,
-    expect.stringMatching(/not registered.*topic create bare --workers bare/),
+  const addBare = () => call(broker.port, 'POST bare/jobs', { auth: 'sender:secret' });
+  const refused = await addBare();
+  expect([refused.status, JSON.stringify(refused.body)]).toEqual([
+    403,
+    expect.stringMatching(/takes no jobs.*topic create bare --workers bare/),
   ]);
+
+  await using worker = admin.popConsumer({ group: 'bare', topic: 'bare', consumeFromWhere: 'first' });
+  expect(await worker.pop({ waitMs: 0 })).toEqual([]);
+  expect((await addBare()).status).toBe(201);
   expect((await add('sender:secret')).headers).not.toHaveProperty('ledgermq-warning');
 }, 60_000);
 

@@ -29,19 +29,24 @@ async function cluster(): Promise<{ groups: BrokerGroups; admin: Admin; warnings
   return { groups, admin, warnings };
 }
 
-const CALLS: Readonly<Record<string, (admin: Admin) => Promise<unknown>>> = {
+type Calls = Readonly<Record<string, (admin: Admin) => Promise<unknown>>>;
+
+const CHANGES: Calls = {
   setBacklogPolicy: (admin) => admin.setBacklogPolicy('orders', 'keep'),
-  backlogPolicies: (admin) => admin.backlogPolicies(),
-  drops: (admin) => admin.drops(),
   clearDrops: (admin) => admin.clearDrops('billing'),
   setRetention: (admin) => admin.setRetention('orders', { retentionMs: 30 * 86_400_000, maxBytes: 2 ** 30 }),
   removeRetention: (admin) => admin.removeRetention('orders'),
-  retentions: (admin) => admin.retentions(),
   setQuota: (admin) => admin.setQuota({ client: 'web' }, { bytesPerSecond: 1_000_000 }),
   removeQuota: (admin) => admin.removeQuota({ client: 'web' }),
-  quotas: (admin) => admin.quotas(),
   resetOffsets: (admin) => admin.resetOffsets('billing', 'orders', 'first'),
   skipAccumulatedMessages: (admin) => admin.skipAccumulatedMessages('billing', 'orders'),
+};
+/** Lists name the missed groups in their result, and broker groups pass users on to each other. */
+const CALLS: Calls = {
+  backlogPolicies: (admin) => admin.backlogPolicies(),
+  drops: (admin) => admin.drops(),
+  retentions: (admin) => admin.retentions(),
+  quotas: (admin) => admin.quotas(),
   backlog: (admin) => admin.backlog('billing'),
   topics: (admin) => admin.topics(),
   listTopics: (admin) => admin.listTopics(),
@@ -70,18 +75,16 @@ describe('a call that resolves without some broker groups', () => {
       expect(warnings).toEqual([expect.stringMatching(/^ledgermq: .* missed broker group b \(NO_ROUTE: /)]);
     },
   );
-
-  test('still resolves if all have refused, and warns for each subject', async () => {
-    const { groups, admin, warnings } = await cluster();
-    groups.away.add('a').add('b');
-    expect(await admin.setBacklogPolicy('orders', 'keep')).toMatchObject({
-      done: [],
-      failed: [{ brokerName: 'a' }, { brokerName: 'b' }],
-    });
-    await admin.setBacklogPolicy('mails', 'keep');
-    expect(warnings).toEqual([
-      expect.stringMatching(/setBacklogPolicy\(orders\) missed broker group a .* and broker group b /),
-      expect.stringContaining('setBacklogPolicy(mails) missed'),
-    ]);
-  });
 });
+
+test.each(Object.entries(CHANGES))(
+  '%s() rejects if it misses a broker group, and can be repeated',
+  async (_, change) => {
+    const { groups, admin, warnings } = await cluster();
+    groups.away.add('b');
+    await expect(change(admin)).rejects.toThrow('NO_ROUTE: broker group b: ');
+
+    groups.away.clear();
+    expect([await change(admin), warnings]).toMatchObject([{ failed: [] }, []]);
+  },
+);
