@@ -385,6 +385,7 @@ test.for<[Record<string, string>, string]>([
   [{ archiveUrl: 'https://store.example/bucket' }, 'goes into archiveEndpoint'],
   [{ archiveUrl: 's3://bucket' }, 'archiveCredentials must say where'],
   [{ archiveUrl: 's3://bucket', archiveEndpoint: 'store.example:9000' }, 'archiveEndpoint must be like https://HOST'],
+  [{ archiveUrl: 's3://bucket', archiveRegion: 'my_region' }, 'archiveRegion is "my_region": give a name of'],
   [{ archiveUrl: '/backup' }, 'archiveKeyFile is needed'],
 ])('the settings %j are refused', ([flags, problem]) => {
   expect(() => resolveConfig({ flags })).toThrow(problem);
