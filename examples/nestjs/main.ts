@@ -59,7 +59,7 @@ class Billing {
   }
 
   // One of the instances runs it. To see it now: ledgermq schedule run yearly
-  @OnSchedule('yearly', { cron: '0 5 1 1 *', topic: 'reports', group: 'reporter' })
+  @OnSchedule('yearly', { cron: '0 5 1 1 *', topic: 'reports', group: 'reporter', consumeFromWhere: 'first' })
   report(): void {
     console.log('reported');
   }
