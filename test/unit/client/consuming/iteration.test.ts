@@ -186,14 +186,14 @@ describe.each(['consumer', 'client'] as const)('close() of the %s', (closed) => 
 test('close() does not wait for a loop that awaits it behind a generator', async () => {
   const { group, consumer } = await setup(3);
   const onClosed = vi.fn();
-  async function* offsets() {
-    for await (const { offset, ack } of consumer) {
-      yield offset;
-      await ack();
-    }
+  async function* passedOn() {
+    for await (const message of consumer) yield message;
   }
   const loop = async () => {
-    for await (const offset of offsets()) if (offset === 1) onClosed(await consumer.close());
+    for await (const { offset, ack } of passedOn()) {
+      if (offset === 1) onClosed(await consumer.close());
+      await ack();
+    }
   };
   void loop();
   await group.clock.run(500);
