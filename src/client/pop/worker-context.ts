@@ -1,4 +1,6 @@
 import { type CallSignals, HandlerContext } from '../attempts/call-signals.ts';
+import { Verdict } from '../attempts/verdict.ts';
+import { NO_FURTHER_ATTEMPT } from '../consuming/failed-messages.ts';
 import type { MessageQueue } from '../message-queue.ts';
 import type { JobContext } from '../types.ts';
 
@@ -15,6 +17,8 @@ export class WorkerContext extends HandlerContext implements JobContext {
   declare readonly closing: AbortSignal;
   readonly #closings: CallSignals;
   #controller: AbortController | null = null;
+  /** `signal`, if the handler has read it. */
+  #signal: AbortSignal | null = null;
   #hasEnded = false;
 
   constructor(group: string, queue: MessageQueue, signals: CallSignals, closings: CallSignals) {
@@ -27,6 +31,23 @@ export class WorkerContext extends HandlerContext implements JobContext {
     super.end();
     this.#hasEnded = true;
     if (this.#controller !== null) this.#closings.close(this.#controller);
+  }
+
+  override callSignal(): AbortSignal {
+    this.#signal = super.callSignal();
+    return this.#signal;
+  }
+
+  /**
+   * A handler that a signal has told of close() stops by throwing. That is no attempt, and no error.
+   * @returns the verdict without such a failure
+   */
+  excused(verdict: Verdict): Verdict {
+    const { retry } = verdict;
+    if (retry === null || retry.delayLevel === NO_FURTHER_ATTEMPT || !this.#closings.queue.aborted) return verdict;
+
+    const wasTold = this.#controller !== null || this.#signal?.aborted === true;
+    return wasTold ? new Verdict(retry, null) : verdict;
   }
 
   closingSignal(): AbortSignal {

@@ -318,7 +318,7 @@ describe('progress', () => {
       expect(ends).toEqual(['RECEIPT_EXPIRED']);
       await sleep(5_000);
       expect(ends).toEqual(['RECEIPT_EXPIRED', 'undefined']);
-      expect(errors.join()).toContain(`the progress of job ${added[1]?.msgId} was not stored`);
+      expect(errors).toEqual([]);
     }));
 
   test('a loop that awaits each value is not slowed to five steps a second', () =>
