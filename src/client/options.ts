@@ -403,8 +403,8 @@ export interface ConsumerOptions<T extends TypedTopic = never> extends CommonCon
   readonly prefetchBytes?: number;
   /**
    * Where the group starts in a topic that it has never consumed. Default: at the first message of a young topic (none
-   * was deleted yet, and the first is within the last 4 GiB of the log). In an older one with stored messages, the start
-   * is refused. Broadcasting: by default at the end; required with an offsetStore.
+   * was deleted yet, and the first is within the last 4 GiB of the log). In an older one with stored messages, the
+   * start is refused. Broadcasting: by default at the end; required with an offsetStore.
    */
   readonly consumeFromWhere?: ConsumeFromWhere;
   /**

@@ -56,8 +56,7 @@ async function work(io: Io, day: number): Promise<void> {
     .start();
   await client
     .popConsumer({
-      topics,
-      onError: common.onError,
+      ...common,
       group: `popping-${day}`,
       maxAttempts: 1,
       handler: handlerOf('pop'),
