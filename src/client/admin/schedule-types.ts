@@ -48,8 +48,8 @@ export interface ScheduleOptions {
   /** What happens to occurrences that were due while the broker group could not store messages. Default: 'once'. */
   readonly missed?: MissedPolicy;
   /**
-   * A consumer group. An occurrence is skipped while the last one waits, runs or waits for a retry there. Extra runs do
-   * not count.
+   * A consumer group. An occurrence is skipped while the last one, or one of the newest 16 extra runs since then,
+   * waits, runs or waits for a retry there.
    */
   readonly skipIfUnfinishedIn?: string;
 }

@@ -129,13 +129,13 @@ test('jobs are refused until their queue is registered, or a worker has run', as
     .create('sender', { password: 'secret', permissions: [{ resource: 'Topic:*', actions: ['Pub'] }] });
   const addBare = () => call(broker.port, 'POST bare/jobs', { auth: 'sender:secret' });
   const refused = await addBare();
-  expect([refused.status, JSON.stringify(refused.body)]).toEqual([
+  expect([refused.status, refused.text]).toEqual([
     403,
     expect.stringMatching(/takes no jobs.*topic create bare --workers bare/),
   ]);
 
   await using worker = admin.popConsumer({ group: 'bare', topic: 'bare', consumeFromWhere: 'first' });
-  expect(await worker.pop({ waitMs: 0 })).toEqual([]);
+  expect(await worker.pop(1, 0)).toEqual([]);
   expect((await addBare()).status).toBe(201);
   expect((await add('sender:secret')).headers).not.toHaveProperty('ledgermq-warning');
 }, 60_000);
