@@ -16,11 +16,10 @@ import { Project, TIMEOUT_MS } from './projects.ts';
 import { brokenUses } from './releases/public-types.ts';
 import { ROOT } from './ten-lines.ts';
 
-/**
- * Changes that a later release has published, so that undoing them would break its programs. The upgrade page lists
- * them.
- */
+/** Changes of types that are intended, or that a later release has published. The changelog lists them. */
+const SINCE_LEVEL_14 = ['write SqliteDatabase'];
 const SINCE_LEVEL_8 = [
+  ...SINCE_LEVEL_14,
   'write ConsumeContext',
   ...['topic', 'handler', 'ordered', 'filter'].map((option) => `read PopConsumerOptions.${option}`),
   'read TransactionProducerOptions.checkLocalTransaction',
@@ -42,12 +41,12 @@ const INTERNAL = /\.(pushed|sendHalf)$|ReceivedMessage\.(handled|place|arrival)$
 const RELEASES = [
   { name: 'level-6', changed: [...SINCE_LEVEL_7, ...SINCE_LEVEL_8] },
   { name: 'level-7', changed: SINCE_LEVEL_8 },
-  { name: 'level-8', changed: [] },
-  { name: 'level-9', changed: [] },
-  { name: 'level-10', changed: [] },
-  { name: 'level-11', changed: [] },
-  { name: 'level-12', changed: [] },
-  { name: 'level-13', changed: [] },
+  { name: 'level-8', changed: SINCE_LEVEL_14 },
+  { name: 'level-9', changed: SINCE_LEVEL_14 },
+  { name: 'level-10', changed: SINCE_LEVEL_14 },
+  { name: 'level-11', changed: SINCE_LEVEL_14 },
+  { name: 'level-12', changed: SINCE_LEVEL_14 },
+  { name: 'level-13', changed: SINCE_LEVEL_14 },
 ];
 /** Examples that print measurements or dates. */
 const VARYING = /answering-sooner|from-bullmq|log-collection|peak-shaving|recurring|scaling-out|webhooks/;
