@@ -5,6 +5,7 @@ import type { JobQueue, PoppedMessage, WorkOptions } from '../../../src/index.ts
 import { Op } from '../../../src/protocol/operations.ts';
 import { HttpWorker, SocketlessHttp } from '../../tools/support/http-jobs.ts';
 import { type Cluster, simulate } from './cluster.ts';
+import { inLab, type Lab } from './seals/lab.ts';
 
 const WORK_MS = 1_000;
 /** Longer than a new leader waits for the workers of the earlier one, and than a pop is parked. */
@@ -101,6 +102,32 @@ test.each([
     await worker.close();
     await sleep(SETTLED_MS);
     expect(await overlapOf(keys)).toBeGreaterThan(1);
+  }),
+);
+
+const GROWTHS: Record<string, (lab: Lab) => Promise<unknown>> = {
+  moves: (lab) => lab.move('steps', 'b'),
+  spreads: ({ app }) => app.admin().updateTopic('steps', { queues: 1 }, ['a', 'b', 'c']),
+};
+
+test.each(Object.entries(GROWTHS))('an order follows a queue that %s while its ordered workers are away', (_, grow) =>
+  inLab(1, async (lab) => {
+    await lab.app.admin().createTopic('steps', { queues: 1 }, ['a']);
+    const steps = lab.app.jobs('steps');
+    const worker = await steps.work(() => {}, { ordered: 'key' });
+    await lab.sleep(WORK_MS);
+    await worker.close();
+    await grow(lab);
+    await lab.sleep(SETTLED_MS);
+
+    const keys = [...'abcdefghijkl'];
+    const added = await steps.addMany([...keys, ...keys].map((orderingKey) => ({ body: 'x', orderingKey })));
+    const follower = lab.app.popConsumer({ group: 'steps', topic: 'steps', consumeFromWhere: 'first' });
+    const taken: PoppedMessage[] = [];
+    for (const _ of keys) taken.push(...(await follower.pop(100, WORK_MS)));
+
+    expect(added.map(({ brokerName }) => brokerName)).toContain('b');
+    expect(taken).toHaveLength(keys.length);
   }),
 );
 
