@@ -24,7 +24,7 @@ beforeAll(async () => {
   urgentId = JSON.parse(
     await output('send', 'mails', '--body', 'urgent', '--priority', '3', '--ttl', '1h', '--json'),
   ).msgId;
-  await output('send', 'mails', '--body', 'old', '--expires-at', '1h ago');
+  await output('send', 'mails', '--body', 'old', '--expires-at', 'now-1h');
 }, SLOW.timeout);
 afterAll(() => broker.stop());
 
