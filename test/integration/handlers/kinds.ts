@@ -103,7 +103,7 @@ function messageOf({ msgId, body, attempt, properties = {} }: TakenJob & { prope
     msgId,
     json,
     text: () => body,
-    body: Buffer.from(body),
+    body: new TextEncoder().encode(body),
     data: json(),
     properties,
     reconsumeTimes: attempt - 1,

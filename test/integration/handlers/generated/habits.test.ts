@@ -4,8 +4,9 @@
  *  1. Every attempt sees what was sent.
  *  2. A message is finished only if its work has succeeded. Otherwise it is a dead letter, or a broadcasting consumer
  *     has reported it.
- *  3. A caller gets the result of its own job, or there was a warning.
- *  4. Once the work succeeds, the consumer reaches the end.
+ *  3. A caller gets the result of its own job, or the job is a dead letter that says why it has none.
+ *  4. A message that has succeeded by its own methods is not repeated for a neighbour.
+ *  5. Once the work succeeds, the consumer reaches the end.
  */
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
@@ -13,11 +14,11 @@ import { simulate } from '../../jobs/cluster.ts';
 import { BATCH_SIZE, KINDS, type Kind } from '../kinds.ts';
 import {
   CHANGES,
-  type Ending,
   endingOf,
   FILTERS,
   type Habits,
   LEAVES_BEHIND,
+  READS,
   RETURNS,
   SETTLES,
   SORTS,
@@ -38,14 +39,12 @@ const anyOf = <T extends object>(table: T) => fc.constantFrom(...(Object.keys(ta
 const plainOrAnyOf = <T extends object>(table: T) =>
   fc.oneof({ withCrossShrink: true }, fc.constant(Object.keys(table)[0] as keyof T), anyOf(table));
 
-const returnsWhere = (isWanted: (ending: Ending) => boolean | undefined) =>
-  fc.constantFrom(...(Object.keys(RETURNS) as Habits['returns'][]).filter((name) => isWanted(RETURNS[name])));
-
 const ofAnyHandler = {
   changes: plainOrAnyOf(CHANGES),
   throws: plainOrAnyOf(THROWS),
   settles: plainOrAnyOf(SETTLES),
   leavesBehind: plainOrAnyOf(LEAVES_BEHIND),
+  returns: anyOf(RETURNS),
 };
 
 const ofSingleHandler: fc.Arbitrary<Habits> = fc.record({
@@ -53,7 +52,7 @@ const ofSingleHandler: fc.Arbitrary<Habits> = fc.record({
   sorts: fc.constant('never'),
   filters: fc.constant('never'),
   takes: fc.constant('by reading'),
-  returns: returnsWhere(({ needsBatches }) => !needsBatches),
+  reads: anyOf(READS),
 });
 
 const ofBatchHandler: fc.Arbitrary<Habits> = fc.record({
@@ -61,10 +60,7 @@ const ofBatchHandler: fc.Arbitrary<Habits> = fc.record({
   sorts: anyOf(SORTS),
   filters: plainOrAnyOf(FILTERS),
   takes: plainOrAnyOf(TAKES),
-  returns: fc.oneof(
-    anyOf(RETURNS),
-    returnsWhere(({ needsBatches }) => needsBatches),
-  ),
+  reads: fc.constant('one by one'),
 });
 
 const fault: fc.Arbitrary<Fault> = fc.oneof(
@@ -93,6 +89,7 @@ const circumstances = {
   messages: fc.integer({ min: 1, max: 2 * BATCH_SIZE }),
   isTyped: fc.boolean(),
   isCompressed: fc.boolean(),
+  keepResult: fc.constantFrom<Case['keepResult']>(true, true, 'state'),
   wrapper: fc.constantFrom('none', 'tracing', 'idempotent'),
   deployedAtMs: fc.option(fc.integer({ min: RETRY_MS, max: 8 * RETRY_MS }), { freq: 2 }),
 };
@@ -100,12 +97,15 @@ const circumstances = {
 /** Batches have more habits, and fewer kinds of consumer. */
 const cases: fc.Arbitrary<Case> = fc.oneof(
   { weight: 1, arbitrary: fc.record({ hasBatches: fc.constant(false), habits: ofSingleHandler, ...circumstances }) },
-  { weight: 4, arbitrary: fc.record({ hasBatches: fc.constant(true), habits: ofBatchHandler, ...circumstances }) },
+  { weight: 2, arbitrary: fc.record({ hasBatches: fc.constant(true), habits: ofBatchHandler, ...circumstances }) },
 );
 
 function suits({ hasBatches, habits }: Case, { traits }: Kind): boolean {
-  if (traits.includes('loop') || traits.includes('http')) return !hasBatches && !endingOf(habits).needsContext;
-  return hasBatches === traits.includes('batch');
+  const { needs } = endingOf(habits);
+  if (hasBatches !== traits.includes('batch')) return false;
+  if (traits.includes('http')) return needs === undefined;
+  if (traits.includes('loop')) return needs === undefined || needs === 'methods';
+  return needs !== 'job' || traits.includes('worker');
 }
 
 async function brokenPromisesOf(generated: Case): Promise<string[]> {

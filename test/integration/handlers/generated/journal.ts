@@ -32,6 +32,8 @@ export class Journal {
   readonly changed: string[] = [];
   /** Orders for which the handler has made a result. */
   readonly withResult = new Set<string>();
+  /** Orders that were written to one place more than once. */
+  readonly repeated = new Set<string>();
   readonly #fault: Fault;
   readonly #sinks: number;
   readonly #nowMs: () => number;
@@ -83,7 +85,10 @@ export class Journal {
       return false;
     }
 
-    for (const id of ids) this.#written.add(`${id} in ${sink}`);
+    for (const id of ids) {
+      if (this.#written.has(`${id} in ${sink}`)) this.repeated.add(id);
+      this.#written.add(`${id} in ${sink}`);
+    }
     return true;
   }
 

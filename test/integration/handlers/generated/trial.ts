@@ -2,17 +2,10 @@
 import * as openTelemetry from '@opentelemetry/api';
 import { z } from 'zod';
 import { broadcastGroupOf } from '../../../../src/client/consuming/broker-offset-store.ts';
-import {
-  defineTopic,
-  type FailedAttempt,
-  idempotent,
-  LedgerClient,
-  LedgerError,
-  MemoryMarks,
-} from '../../../../src/index.ts';
+import { defineTopic, type FailedAttempt, idempotent, LedgerClient, MemoryMarks } from '../../../../src/index.ts';
 import type { Cluster } from '../../jobs/cluster.ts';
 import type { Call, Kind } from '../kinds.ts';
-import { endingOf, type Habits, type Message } from './habits.ts';
+import { endingOf, type Habits, type Message, READS } from './habits.ts';
 import { Handler } from './handler.ts';
 import { contentOf, type Fault, Journal, type Order, type Call as Recorded } from './journal.ts';
 
@@ -24,10 +17,13 @@ export interface Case {
   readonly messages: number;
   readonly isTyped: boolean;
   readonly isCompressed: boolean;
+  readonly keepResult: true | 'state';
   readonly wrapper: 'none' | 'tracing' | 'idempotent';
   /** The consumer closes after this time, and another one starts. */
   readonly deployedAtMs: number | null;
 }
+
+type Reasons = ReadonlyMap<string, string>;
 
 export const MAX_ATTEMPTS = 10;
 export const RETRY_MS = 200;
@@ -41,13 +37,11 @@ export class Trial {
   readonly #cluster: Cluster;
   readonly #client: LedgerClient;
   readonly #journal: Journal;
-  readonly #handlers: Handler[] = [];
   /**
    * Orders whose last attempt onError has reported, with that call. A broadcasting consumer drops them. After a
    * deployment they can come again, if an earlier message has held the offset back.
    */
   readonly #dropped = new Map<string, Recorded | undefined>();
-  #hasWarnedOfResults = false;
 
   constructor(generated: Case, kind: Kind, cluster: Cluster) {
     this.#case = generated;
@@ -76,6 +70,7 @@ export class Trial {
     const broken = [
       ...this.#journal.changed.map((seen) => `an attempt has seen other content than was sent: ${seen}`),
       ...(hasEnded ? this.#lostWork(dead) : ['the consumer has not reached the end']),
+      ...this.#repeatedWork(),
       ...(hasEnded ? await this.#wrongResults(dead) : []),
     ];
     await consumer.close();
@@ -94,7 +89,9 @@ export class Trial {
 
     await this.#client.admin().createTopic(name, { queues: 1 });
     const results = traits.includes('worker')
-      ? await this.#client.jobs(name).addMany(messages.map((message) => ({ ...message, keepResult: true })))
+      ? await this.#client
+          .jobs(name)
+          .addMany(messages.map((message) => ({ ...message, keepResult: this.#case.keepResult })))
       : await this.#client.producer().sendBatch(messages.map((message) => ({ ...message, topic: name })));
 
     for (const [i, data] of orders.entries()) {
@@ -105,8 +102,7 @@ export class Trial {
 
   #start(): ReturnType<Kind['start']> {
     const { name } = this.#kind;
-    const handler = new Handler(this.#case.habits, this.#case.hasBatches, this.#journal, this.#cluster.sleep);
-    this.#handlers.push(handler);
+    const handler = new Handler(this.#case.habits, this.#journal, this.#cluster.sleep);
 
     const delays = { retryBackoffBaseMs: RETRY_MS, retryBackoffCapMs: RETRY_MS, retryJitter: false };
     const options = { ...delays, maxAttempts: MAX_ATTEMPTS, onError: this.#onError };
@@ -115,6 +111,7 @@ export class Trial {
       this.#case.isTyped ? defineTopic(name, ORDER) : name,
       this.#wrapped(handler),
       options,
+      READS[this.#case.habits.reads],
     );
   }
 
@@ -138,11 +135,9 @@ export class Trial {
     return ([message], context) => once(message as Message, context);
   }
 
-  readonly #onError = (error: unknown, failed?: FailedAttempt): void => {
+  readonly #onError = (_: unknown, failed?: FailedAttempt): void => {
     const ids = failed?.isLastAttempt ? failed.messages.map((message) => this.#journal.idOf(message)) : [];
     for (const id of ids) this.#dropped.set(id, this.#journal.lastCallOf(id));
-    if (failed === undefined && error instanceof LedgerError && /for each job/.test(error.message))
-      this.#hasWarnedOfResults = true;
   };
 
   /** Waits until the brokers have nothing left for the group. */
@@ -161,8 +156,9 @@ export class Trial {
     return false;
   }
 
-  async #dead(): Promise<ReadonlySet<string>> {
-    if (this.#kind.traits.includes('broadcasting')) return new Set(this.#dropped.keys());
+  /** @returns the reasons, by order */
+  async #dead(): Promise<Reasons> {
+    if (this.#kind.traits.includes('broadcasting')) return new Map([...this.#dropped.keys()].map((id) => [id, '']));
 
     const { letters } = await this.#client.admin().deadLetters(this.#kind.name).list();
     for (const { message } of letters) {
@@ -170,38 +166,48 @@ export class Trial {
       if (content !== this.#journal.sent.get(message.msgId)?.content)
         this.#journal.changed.push(`a dead letter: ${content}`);
     }
-    return new Set(letters.map(({ message }) => this.#journal.idOf(message)));
+    return new Map(letters.map(({ message, reason }) => [this.#journal.idOf(message), reason ?? '']));
   }
 
-  #lostWork(dead: ReadonlySet<string>): string[] {
+  #lostWork(dead: Reasons): string[] {
     const journal = this.#journal;
-    const unseen = this.#handlers
-      .flatMap(({ byChance }) => byChance)
-      .flatMap((call) => (call.hasFirstAttempt ? call.ids : []));
-
     return journal.ids.flatMap((id) => {
-      if (!dead.has(id))
-        return journal.isDone(id) || unseen.includes(id) ? [] : [`${id} is finished, but its work has not succeeded`];
+      if (!dead.has(id)) return journal.isDone(id) ? [] : [`${id} is finished, but its work has not succeeded`];
+      if (this.#returnsValueOfBatch && journal.isDone(id) && dead.get(id)?.includes('ack(result)')) return [];
+
       const last = this.#kind.traits.includes('broadcasting') ? this.#dropped.get(id) : journal.lastCallOf(id);
       return last?.hasFailed ? [] : [`${id} was given up, although the work of its last attempt has succeeded`];
     });
   }
 
-  async #wrongResults(dead: ReadonlySet<string>): Promise<string[]> {
-    if (!this.#kind.traits.includes('worker') || this.#hasWarnedOfResults) return [];
-    const unseen = this.#handlers.flatMap(({ byChance }) => byChance).flatMap(({ ids }) => ids);
+  /** Its jobs would lose their results, so they must become dead letters. */
+  get #returnsValueOfBatch(): boolean {
+    const { hasBatches, keepResult, habits } = this.#case;
+    const { hasNoRows, isExact } = endingOf(habits);
+    return hasBatches && keepResult === true && !hasNoRows && !isExact;
+  }
+
+  #repeatedWork(): string[] {
+    const { habits, deployedAtMs } = this.#case;
+    const { traits } = this.#kind;
+    // An ordered stream repeats what is behind a failed message, and a refused loop what it has not acknowledged.
+    const mayRepeat = deployedAtMs !== null || traits.includes('ordered') || traits.includes('loop');
+    if (mayRepeat || !endingOf(habits).isExact) return [];
+    return [...this.#journal.repeated].map((id) => `${id} was repeated, although it had an outcome of its own`);
+  }
+
+  async #wrongResults(dead: Reasons): Promise<string[]> {
+    if (!this.#kind.traits.includes('worker') || this.#case.keepResult !== true) return [];
 
     const wrong: string[] = [];
     for (const [msgId, { id }] of this.#journal.sent) {
-      if (dead.has(id) || unseen.includes(id)) continue;
+      if (dead.has(id)) continue;
       const { result } = await this.#client.jobs(this.#kind.name).outcome(msgId);
       const named = new Set(JSON.stringify(result ?? null).match(/#\d+/g));
 
-      // idempotent() passes no value on.
-      const isDue = this.#journal.withResult.has(id) && !this.#isIdempotent;
       const hasOwn = named.delete(id);
-      if (named.size > 0 || (isDue && !hasOwn))
-        wrong.push(`the caller of ${id} gets ${JSON.stringify(result)}, without a warning`);
+      if (named.size > 0 || (this.#journal.withResult.has(id) && !hasOwn))
+        wrong.push(`the caller of ${id} gets ${JSON.stringify(result)}`);
     }
     return wrong;
   }
