@@ -94,7 +94,7 @@ describe('arguments from plain JavaScript are refused with the field and the val
         c.admin().setSchedule('s', { everyMs: 1_000, message: odd({ topic: 't', body: 'x', retryJitter: false }) }),
     ],
     [
-      'the second argument must be an ordering key',
+      'send() takes no options: put delayMs into each message',
       (c) => c.producer().send({ topic: 't', body: 'x' }, { delayMs: 5 }),
     ],
     [

@@ -154,6 +154,9 @@ test('options in a second argument are refused, and the index from map() is not'
       for (const options of [{ delayMs: 5 }, new Options()])
         await expect(async () => call(options)).rejects.toThrow(`${name}() takes no options: put delayMs`);
     }
+    await expect(Reflect.apply(producer.send, producer, [message, 'key', { delayMs: 5 }])).rejects.toThrow(
+      'no options',
+    );
     expect(await mails.counts()).toMatchObject({ waiting: 5 });
 
     const selecting = app.producer({ messageQueueSelector: (queues, _, arg) => queues[(arg as { at: number }).at] });
