@@ -51,7 +51,7 @@ export function failedAttempt(
   );
 }
 
-/** Messages of one queue whose handler threw, or did not acknowledge them (ackIndex). */
+/** Messages of one queue whose attempt has failed. */
 export interface FailedMessages {
   readonly queue: MessageQueue;
   /** In offset order; their reconsumeTimes count the attempt that just failed. */
@@ -62,7 +62,7 @@ export interface FailedMessages {
   readonly delayLevel: number;
   /** Delay that the handler set instead of a level. */
   readonly delayMs?: number | null;
-  /** The error that the handler threw; null when it returned. */
+  /** The error of the attempt. */
   readonly error: unknown;
 }
 

@@ -173,7 +173,7 @@ test.each([
 test.each([
   [new TypeError('total is undefined'), 'TypeError: total is undefined'],
   [new LedgerError('CORRUPT_BATCH', 'message X'), 'LedgerError: CORRUPT_BATCH: message X'],
-  [null, 'the handler did not acknowledge it'],
+  [null, 'the handler has failed without an error'],
   ['out of stock', 'out of stock'],
   [{ id: 5 }, 'object'],
   [{ status: 503, message: 'down' }, 'down'],

@@ -83,7 +83,7 @@ describe('what is said to the broker', () => {
     });
     expect(asked[1]?.messages).toEqual([{ offset: 0, delayLevel: 5, delayMs: 0, attempts: 1 }]);
     expect(asked[2]?.messages).toEqual([{ offset: 0, delayLevel: -1, delayMs: 0, attempts: 9 }]);
-    expect(asked[2]?.reason).toBe('the handler did not acknowledge it');
+    expect(asked[2]?.reason).toBe('the handler has failed without an error');
   });
 
   test('exponential: 5 s, 10 s … 2 h as with RocketMQ, 12.8 hours in all; with full jitter anything up to that, but never nothing', async () => {
