@@ -17,7 +17,7 @@ import { limits } from './features/limits.ts';
 import { longBatches } from './features/long-batches.ts';
 import { longFlows } from './features/long-flows.ts';
 import { oldJobs } from './features/old-jobs.ts';
-import { order } from './features/order.ts';
+import { order, sharedOrder } from './features/order.ts';
 import { ownIds } from './features/own-ids.ts';
 import { postponing } from './features/postponing.ts';
 import { priorities } from './features/priorities.ts';
@@ -50,6 +50,7 @@ export const FEATURES: readonly Feature[] = [
   batchResults,
   oldJobs,
   order,
+  sharedOrder,
   ownIds,
   postponing,
   priorities,

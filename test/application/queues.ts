@@ -20,6 +20,7 @@ interface QueueSettings {
   readonly priorities?: number;
   /** Its workers are not deployed during the work, because their jobs would start from the beginning each time. */
   readonly hasLongJobs?: true;
+  /** With `work`, it has Node workers, too. */
   readonly hasHttpWorkers?: true;
 }
 
@@ -38,6 +39,7 @@ const KINDS = {
   // A worker with one handler is often busy when another broker group delivers, and then returns the job.
   texts: { work: { concurrency: 1 }, limit: () => ({ perKey: KEY_RATE }) },
   transcripts: { hasHttpWorkers: true },
+  shipments: { hasHttpWorkers: true, work: { ordered: 'key' } },
   videos: { work: { batchSize: 10, batchWaitMs: 1_000, concurrency: 10 }, hasLongJobs: true },
 } as const satisfies Record<string, QueueSettings>;
 

@@ -33,12 +33,12 @@ export function workOverHttp({ client, name, journal, setup }: Worker, queue: st
     new SocketlessHttp(client),
     queue,
     `worker=${name}&invisibleMs=70s`,
-    async ({ receipt, body, attempt, earlier }) => {
-      const { id, failures, words } = JSON.parse(body);
+    async ({ receipt, body, attempt, earlier, tag = '' }) => {
+      const { id, failures = 0, words = 0 } = JSON.parse(body);
       const end = journal.begin({
         id,
         queue,
-        tag: httpWorkers.name,
+        tag,
         brokerName: parseReceipt(receipt, queue).brokerName,
         attempt,
       });

@@ -1,10 +1,28 @@
 import assert from 'node:assert/strict';
-import { type Job, mostAtOnce, runsOf } from '../account.ts';
+import { type Account, type Job, mostAtOnce, runsOf } from '../account.ts';
 import type { Feature } from '../feature.ts';
 import { fencingLosesNoWrite, withinDeadline } from '../fencing.ts';
+import type { Stage } from '../stage.ts';
 
 /** More failures than a job without order survives. */
 const OUTAGE = 18;
+
+async function finishInOrder<Data extends object>(stage: Stage<Data>, jobs: readonly Job[]): Promise<void> {
+  await stage.untilRun('finished', ...jobs);
+  const timely = withinDeadline(jobs, stage.application.account.hurriedChanges);
+  for (const ofKey of Map.groupBy(timely, ({ key }) => key).values()) {
+    const places = runsOf(ofKey).map(({ job }) => ofKey.indexOf(job));
+    assert.deepEqual(
+      places,
+      places.toSorted((a, b) => a - b),
+    );
+  }
+}
+
+function assertKeysRunAlone(jobs: readonly Job[], { hurriedChanges }: Account): void {
+  for (const [key, ofKey] of Map.groupBy(withinDeadline(jobs, hurriedChanges), ({ key }) => key))
+    if (key !== undefined) assert.ok(mostAtOnce(ofKey) <= 1, `jobs of ${key} ran at the same time`);
+}
 
 export const order: Feature<{ readonly failures: number }> = {
   name: 'order',
@@ -16,26 +34,25 @@ export const order: Feature<{ readonly failures: number }> = {
     const add = (_: unknown, at: number) =>
       stage.add({ failures: failuresOf(at) }, { orderingKey: `parcel-${at % 3}` });
     const jobs: Job[] = await Promise.all(Array.from({ length: 15 }, add));
-    await stage.untilRun('finished', ...jobs);
-    for (const ofKey of Map.groupBy(
-      withinDeadline(jobs, stage.application.account.hurriedChanges),
-      ({ key }) => key,
-    ).values()) {
-      const places = runsOf(ofKey).map(({ job }) => ofKey.indexOf(job));
-      assert.deepEqual(
-        places,
-        places.toSorted((a, b) => a - b),
-      );
-    }
+    await finishInOrder(stage, jobs);
   },
   handle({ data, attempts }, { context }) {
     if (data.failures === OUTAGE) context.retryDelayMs = 10;
     if (attempts < data.failures) throw new Error('the carrier is down');
   },
-  audit(jobs, { hurriedChanges }) {
-    const timely = withinDeadline(jobs, hurriedChanges);
-    fencingLosesNoWrite(timely.filter(({ tag }) => tag === order.name));
-    for (const [key, ofKey] of Map.groupBy(timely, ({ key }) => key))
-      if (key !== undefined) assert.ok(mostAtOnce(ofKey) <= 1, `jobs of ${key} ran at the same time`);
+  audit(jobs, account) {
+    fencingLosesNoWrite(withinDeadline(jobs, account.hurriedChanges).filter(({ tag }) => tag === order.name));
+    assertKeysRunAlone(jobs, account);
   },
+};
+
+export const sharedOrder: Feature = {
+  name: 'shared-order',
+  promise: 'workers over HTTP keep the order that the Node workers of their queue ask for',
+  queues: ['shipments'],
+  async round(stage) {
+    const add = (_: unknown, at: number) => stage.add({}, { orderingKey: `parcel-${at % 2}` });
+    await finishInOrder(stage, await Promise.all(Array.from({ length: 6 }, add)));
+  },
+  audit: assertKeysRunAlone,
 };

@@ -49,7 +49,8 @@ export class Workers {
     const worker = new Worker(this.#production.setupOf(io), name, this.#features);
     this.#running.set(name, worker);
     const queues = QUEUES.filter(({ hasLongJobs = false }) => hasLongJobs === name.startsWith('lasting'));
-    const { http = [], node = [] } = Object.groupBy(queues, ({ hasHttpWorkers }) => (hasHttpWorkers ? 'http' : 'node'));
+    const http = queues.filter(({ hasHttpWorkers }) => hasHttpWorkers);
+    const node = queues.filter((queue) => !http.includes(queue) || queue.work !== undefined);
     this.#overHttp.set(
       name,
       http.map((queue) => workOverHttp(worker, queue.name)),
