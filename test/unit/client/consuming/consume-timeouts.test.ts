@@ -158,7 +158,7 @@ describe('consume timeout', () => {
     await clock.run(0);
     expect(queue.doneOffset).toBe(5);
     expect(given.slice(1)).toEqual([{ offsets: [5], delayLevel: 4 }]);
-    await clock.run(10_000);
+    await clock.run(30_000);
     expect(calls).toEqual([[0, 1, 2, 3, 4, 5], [5]]);
     expect(queue.doneOffset).toBe(6);
   });

@@ -154,8 +154,8 @@ describe('orderly handlers', () => {
     expect(first.doneOffset).toBe(3);
   });
 
-  test('a handler may say how long, within 10 ms and 30 s', async () => {
-    const wanted = [5, 300, 3_600_000];
+  test('a handler may say how long, from 10 ms on', async () => {
+    const wanted = [5, 300, 50_000];
     const at: number[] = [];
     const { clock, queue } = bench({
       ordered: true,
@@ -169,9 +169,9 @@ describe('orderly handlers', () => {
     });
     queue(0, 1);
     await clock.run(60_000);
-    expect(at.slice(1).map((ms, i) => ms - (at[i] as number))).toEqual([10, 300, 30_000]);
+    expect(at.slice(1).map((ms, i) => ms - (at[i] as number))).toEqual([10, 300, 50_000]);
     expect(() => bench({ ordered: true, suspendCurrentQueueTimeMillis: 9 })).toThrow(LedgerError);
-    expect(() => bench({ ordered: true, suspendCurrentQueueTimeMillis: 30_001 })).toThrow(LedgerError);
+    expect(() => bench({ ordered: true, suspendCurrentQueueTimeMillis: 2 ** 32 })).toThrow(LedgerError);
   });
 
   test('after maxReconsumeTimes, or at once when the handler says so, the message is given away; not taken, it is tried again in place', async () => {
@@ -530,7 +530,7 @@ describe('fields of the context that are set from plain JavaScript', () => {
     queue(0, 1);
     await clock.run(900);
     expect(errors.map(String)).toEqual([
-      'LedgerError: BAD_REQUEST: context.suspendCurrentQueueTimeMillis must be a whole number, not string "1s"; it is ignored',
+      'LedgerError: BAD_REQUEST: context.suspendCurrentQueueTimeMillis must be a number of ms up to 3456000000 (40 days; for longer, send a message with delayMs), not string "1s"; it is ignored',
       'Error: down',
     ]);
   });
