@@ -175,7 +175,7 @@ test.each([
   [new LedgerError('CORRUPT_BATCH', 'message X'), 'LedgerError: CORRUPT_BATCH: message X'],
   [null, 'the handler has failed without an error'],
   ['out of stock', 'out of stock'],
-  [{ id: 5 }, 'object'],
+  [{ id: 5 }, 'an object with the fields id'],
   [{ status: 503, message: 'down' }, 'down'],
   [runInNewContext('new TypeError("down")'), 'TypeError: down'],
   [new Error('😀'.repeat(600)), `Error: ${'😀'.repeat(252)}\ufffd`],
