@@ -12,6 +12,8 @@ import { BrokerGroups } from '../../../tools/support/broker-groups.ts';
 const NEW = { queues: 2, perm: Perm.readWrite, messageType: 'normal', replication: 0 } as const;
 
 /** Broker group a has the topic `mails` with one setting of each kind; b was started later. */
+const SETTING_LISTS = new Set<RequestOp>([Op.quotaList, Op.retentionList, Op.backlogPolicyList, Op.groupControls]);
+
 async function cluster(concurrency = 6) {
   const port = new BrokerGroups('a', 'b').port() as TopicPort;
   const ask = async <O extends RequestOp>(at: string, op: O, body: Requests[O]) =>
@@ -169,12 +171,21 @@ test('a concurrency that cannot be divided is refused before anything changes', 
   expect(await placeOfB()).toBeUndefined();
 });
 
-test('a user who may only change the topic is warned, and the comparison names what is missing or differs', async () => {
-  const { ask, failing, placeOfB, disagreements } = await cluster();
-  expect((await failing(Op.quotaList, 'NO_PERMISSION').update('mails', { queues: 2 }, ['b'])).warning).toContain(
-    'not all copied',
+test('a user who may only change the topic cannot give it a broker group without its settings', async () => {
+  const { failing, placeOfB } = await cluster();
+  await expect(failing(Op.quotaList, 'NO_PERMISSION').update('mails', { queues: 2 }, ['b'])).rejects.toThrow(
+    'NO_PERMISSION: mails takes no sends in b until its settings are there',
   );
-  expect(await placeOfB()).toEqual({ brokerName: 'b', queues: 2 });
+  expect(await placeOfB()).toBeUndefined();
+});
+
+test('the comparison names the settings that are missing or differ', async () => {
+  const { port, ask, disagreements } = await cluster();
+  const seesNoSettings = new TopicAdmin({
+    ...port,
+    askLeader: (at, op, ...rest) => port.askLeader(SETTING_LISTS.has(op) ? 'b' : at, op, ...rest),
+  });
+  await seesNoSettings.update('mails', { queues: 2 }, ['b']);
   await ask('b', Op.groupSettingsSet, { group: 'mailer', settings: { maxAttempts: 4 } });
   const found = await disagreements();
   expect(found).toHaveLength(6);
