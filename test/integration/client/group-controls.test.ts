@@ -106,7 +106,7 @@ test('backOff() pauses the group and returns the message without an attempt', as
   await consumer.start();
   const pauseOf = async () => (await client.admin().groupControls(place.group)).groups[0]?.pause;
   await vi.waitFor(async () => expect(await pauseOf()).toMatchObject({ isBackOff: true }), WAIT);
-  expect((await pauseOf())?.leftMs).toBeLessThanOrEqual(HOUR_MS);
+  expect((await pauseOf())?.leftMs).toBeGreaterThan(23 * HOUR_MS);
   await roundTrips(place.group);
   expect(attempts).toEqual([1]);
   await client.admin().resumeGroup(place.group);

@@ -209,7 +209,7 @@ test.each([
   { waitMs: 0.5 },
   { maxBytes: 0 },
   { retryBackoffBaseMs: -1 },
-  { retryBackoffCapMs: 24 * 3_600_000 },
+  { retryBackoffCapMs: 41 * 24 * 3_600_000 },
   { releaseTimeoutMs: Number.POSITIVE_INFINITY },
 ])('options that no broker or clock would take are refused at once: %o', (options) => {
   const { core } = popGroups(['a']);

@@ -103,7 +103,7 @@ scenario('a refused request leaves the attempt open', async ({ videos, take, rep
   expect(await report(job, 'finish', Buffer.from('"müller"', 'latin1'))).toBe(400);
   expect(await report(job, 'finish', ['x'.repeat(65_536)])).toBe(413);
   expect(await report(job, 'renew', ['x'.repeat(4_096)])).toBe(413);
-  expect(await report(job, 'fail?delayMs=13h')).toBe(400);
+  expect(await report(job, 'fail?delayMs=41d')).toBe(400);
   expect(await report(job, 'finish')).toBe(204);
 
   for (const each of withoutValue) expect(await report(each, 'finish', 'no JSON')).toBe(204);

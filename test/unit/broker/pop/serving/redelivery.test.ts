@@ -1,4 +1,6 @@
 import { describe, expect, test } from 'vitest';
+import { nextStep } from '../../../../../src/broker/pop/serving/redelivery.ts';
+import { Checkpoint, Phase } from '../../../../../src/broker/pop/state/checkpoints.ts';
 import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import type { PopConsumerKind, PopRequest, PopResponse } from '../../../../../src/protocol/operations/pops.ts';
 import { INVISIBLE_MS, offsetsOf, PopBroker } from '../../../../tools/support/pop-broker.ts';
@@ -160,4 +162,10 @@ describe('retries and new messages', () => {
     ]);
     expect((await failAll(broker, 3, 1)).map(({ attempts }) => attempts)).toEqual([1, 1, 1]);
   });
+});
+
+test('endless attempts in an order stay within the 16 bits of an answer', () => {
+  const failed = new Checkpoint(1, 0, 1, 0, 0xfffe, { phase: Phase.failed, sinceMs: 1, deaths: 0 });
+  const limit = { ordered: true, maxAttempts: 0xffff, maxDeaths: 16 };
+  expect(nextStep(failed, limit, false)).toEqual({ isSpent: false, attempts: 0xfffe, deaths: 0, isIsolated: false });
 });
