@@ -100,7 +100,7 @@ scenario('a refused request leaves the attempt open', async ({ videos, take, rep
   const added = await videos.addMany([true, 'state' as const, false].map((keepResult) => ({ body: 'x', keepResult })));
   const [job, ...withoutValue] = await take('max=3');
   expect(await report(job, 'finish', 'NaN')).toBe(400);
-  expect(await report(job, 'finish', Buffer.from('"müller"', 'latin1'))).toBe(400);
+  expect(await report(job, 'finish', Buffer.from('"müller"', 'latin1'))).toBe(415);
   expect(await report(job, 'finish', ['x'.repeat(65_536)])).toBe(413);
   expect(await report(job, 'renew', ['x'.repeat(4_096)])).toBe(413);
   expect(await report(job, 'fail?delayMs=41d')).toBe(400);
