@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { LedgerClient } from '../../../../src/index.ts';
 import { OneBroker } from '../../../unit/server/one-broker.ts';
+import { simulate } from '../../jobs/cluster.ts';
 
 const password = 'a password for all';
 const DENIED = { code: 'NO_PERMISSION' };
@@ -45,7 +46,27 @@ test('no kind of consumer starts without its permissions', async () => {
   await consumer.start();
   expect(await root.admin().lag('billing')).toBe(0);
 
-  // The client has checked the permission before, so only the join shows that it is gone.
+  // The client has an open consumer of the group and topic, so only the join shows that the permission is gone.
   await users.update('withoutGroup', { permissions: sub('Topic:*') });
   await expect(client.consumer(options).start()).rejects.toMatchObject(DENIED);
+
+  // A pop consumer has no join, so the client must forget the check of a closed consumer.
+  await consumer.close();
+  await expect(client.popConsumer(options).start()).rejects.toMatchObject(DENIED);
+  await users.update('withoutGroup', { permissions: sub('Topic:*', 'Group:mails') });
+  const worker = client.popConsumer({ ...options, group: 'mails' });
+  await worker.start();
+  await worker.close();
+  await users.update('withoutGroup', { permissions: sub('Topic:*') });
+  await expect(client.popConsumer({ ...options, group: 'mails' }).start()).rejects.toMatchObject(DENIED);
 }, 60_000);
+
+test("the check does not release the filter of the client's other consumer", () =>
+  simulate(1, ['a'], async (cluster) => {
+    const client = cluster.client();
+    await client.admin().createTopic('orders');
+    const pop = (filter: string) => client.popConsumer({ group: 'billing', topic: 'orders', filter }).pop(1, 0);
+
+    await pop('paid');
+    await expect(pop('shipped')).rejects.toMatchObject({ code: 'GROUP_MODE_CONFLICT' });
+  }));
