@@ -471,8 +471,8 @@ export interface ConsumerOptions<T extends TypedTopic = never> extends CommonCon
    */
   readonly reconsumeBackoffCapMs?: number;
   /**
-   * RocketMQ's form of maxAttempts, without the first attempt. Default −1: 16 retries, no limit with `ordered`, none
-   * with broadcasting.
+   * RocketMQ's form of maxAttempts, without the first attempt. Default −1: 16 retries, and no limit with an order
+   * or with broadcasting.
    */
   readonly maxReconsumeTimes?: number;
   /**
