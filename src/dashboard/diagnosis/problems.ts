@@ -264,7 +264,7 @@ export function deadLetterProblems(
   const dying = groups.filter(({ newDeadLetters }) => newDeadLetters > 0).slice(0, MAX_LISTED);
   return dying.map(({ group }): Finding => {
     const remedy =
-      'Look at the reason of the last failure, mend the handler, then replay the letters on their page or with `ledgermq dlq retry`.';
+      'Look at the reason of the last failure, mend the handler, then retry the letters on their page or with `ledgermq dlq retry`.';
     const link = { page: 'deadLetters', name: group } as const;
     const age = deaths.find((each) => each.group === group);
     return {
