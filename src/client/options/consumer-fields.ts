@@ -130,8 +130,9 @@ export const CONSUMER_OPTIONS = new Shape<ConsumerOptions>(
     batchHandler: HANDLER,
     batchSize: whole(1, MAX_CONSUME_BATCH, 'messages'),
     batchWaitMs: milliseconds(0, MAX_BATCH_WAIT_MS),
-    onAssigned: backgroundFunction(),
-    onRevoked: backgroundFunction(),
+    // QueueCallbacks binds these two. A scope of their own would hide from close() that they have called it.
+    onAssigned: callable(),
+    onRevoked: callable(),
     consumeMessageBatchMaxSize: whole(1, MAX_CONSUME_BATCH, 'messages'),
     consumerMessageBatchMaxSize: whole(1, MAX_CONSUME_BATCH, 'messages'),
     // The protocol has 32 bits for these numbers. The broker applies its own limits.

@@ -113,3 +113,19 @@ test('the errors of both callbacks go to onError, and the consumer continues', (
     await x.close();
     expect([...errors, ...histories()]).toEqual(['first', 'second', 'x runs', 'x runs']);
   }));
+
+test.each(['onAssigned', 'onRevoked'] as const)('%s can await close(), which does not wait for its caller', (name) =>
+  withStream(['a'], async ({ join, sleep }) => {
+    const started = Promise.withResolvers<Consumer>();
+    const first = Promise.withResolvers<string>();
+    const closing = async () => {
+      const consumer = await started.promise;
+      void sleep(1_000).then(() => first.resolve('waiting'));
+      await consumer.close();
+      first.resolve('closed');
+    };
+    started.resolve(await join('x', { [name]: closing }));
+    await join('y');
+    expect(await first.promise).toBe('closed');
+  }),
+);
