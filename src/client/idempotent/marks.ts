@@ -1,7 +1,8 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import { awaited, failureIn } from '../attempts/returned-values.ts';
 import type { ReceivedMessage } from '../message.ts';
-import { PoppedMessage } from '../pop/popped-message.ts';
+import { NonRetryableError } from '../non-retryable-error.ts';
+import type { PoppedMessage } from '../pop/popped-message.ts';
 import type { ConsumeContext } from '../types.ts';
 
 /** Maximum key length in UTF-16 units: together with a group name, it still fits into a database index. */
@@ -36,7 +37,7 @@ export interface MarkStore {
   complete(mark: string, retainMs: number, result?: string): Promise<void>;
   /**
    * The result that complete() has got; undefined if there is none. A duplicate with `keepResult: true` then becomes a
-   * dead letter, as it does if the store lacks this method.
+   * dead letter. Without this method, such a job becomes one if its handler returns a value.
    */
   resultOf?(mark: string): Promise<string | undefined>;
   /** Releases the claim after a failure, so that the next attempt need not wait for the lease to expire. */
@@ -76,8 +77,8 @@ export interface StatementMarkStore {
 }
 
 /**
- * A wrapped handler. Its promise has the value of the handler, which is meant for the worker. The type leaves that out,
- * so that it fits wherever a handler is expected.
+ * A wrapped handler. If its marks keep results, its promise has the value of the handler, which is meant for the worker.
+ * The type leaves that out, so that it fits wherever a handler is expected.
  */
 export type Wrapped<M> = (message: M, context: ConsumeContext) => Promise<void>;
 
@@ -101,8 +102,11 @@ export function checkedKey(key: unknown): string {
  */
 export function isRefused(message: ReceivedMessage, context: ConsumeContext): boolean {
   if (message.ownFailure || (context.ackIndex !== null && context.ackIndex < 0)) return true;
-  return message instanceof PoppedMessage && message.isRefused;
+  return isJob(message) && message.isRefused;
 }
+
+/** Not by its class: after a hot reload, the wrapper and the worker come from different copies of the package. */
+export const isJob = (message: ReceivedMessage): message is PoppedMessage => 'receipt' in message;
 
 /** Waits for the promises in a handler's value. @returns the value @throws the failure that it reports */
 export async function succeeded(returned: unknown): Promise<unknown> {
@@ -112,6 +116,7 @@ export async function succeeded(returned: unknown): Promise<unknown> {
 /** The same for a synchronous handler. */
 export function unlessFailed(value: unknown): unknown {
   const error = failureIn(value);
-  if (error !== null) throw error;
-  return value;
+  if (error === null) return value;
+  // The call has one message, so a NonRetryableError in its list is meant for that one.
+  throw error.cause instanceof NonRetryableError ? error.cause : error;
 }

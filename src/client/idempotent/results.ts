@@ -1,10 +1,14 @@
 /** What the wrappers do for a job with `keepResult: true`, whose caller must get the result of the one real run. */
+import { isNothing } from '../attempts/returned-values.ts';
 import type { ReceivedMessage } from '../message.ts';
-import { NonRetryableError } from '../non-retryable-error.ts';
-import { PoppedMessage } from '../pop/popped-message.ts';
+import type { PoppedMessage } from '../pop/popped-message.ts';
+import { isJob } from './marks.ts';
 
-export const keepsValue = (message: ReceivedMessage): message is PoppedMessage =>
-  message instanceof PoppedMessage && message.keepsValue;
+const NOT_KEPT =
+  "the work was done, but its marks cannot keep the handler's value for a duplicate. Return nothing, and let a handler around the wrapper read the result from your store";
+const NOT_FOUND = 'the work of this job was done before, and the mark of its key has no result';
+
+export const keepsValue = (message: ReceivedMessage): message is PoppedMessage => isJob(message) && message.keepsValue;
 
 /**
  * @param value that the handler has returned. The argument of its ack() comes first
@@ -20,14 +24,15 @@ export function resultJsonOf(message: ReceivedMessage, value: unknown): string |
   }
 }
 
-/** For the marks in a database, whose rows have no result. */
-export function skipDuplicate<M extends ReceivedMessage>(message: M, onDuplicate?: (message: M) => void): void {
-  onDuplicate?.(message);
-  if (keepsValue(message)) failWithoutResult(message);
+/**
+ * For marks that keep no result. Their duplicates finish without one, which is right only if the handler has none. So
+ * its value is refused at the first job, and not when a crash happens to make a duplicate.
+ */
+export function dropValue(message: ReceivedMessage, value: unknown): void {
+  if (keepsValue(message) && !isNothing(value)) message.lostValue = NOT_KEPT;
 }
 
-/** A duplicate must not finish without its result. It fails alone, also if it is one job of a batch. */
-export function failWithoutResult(message: ReceivedMessage): void {
-  const cause = 'the work of this job was done before, and the mark of its key has no result';
-  message.fail(new NonRetryableError(`${cause}. If you need no value, add such jobs with keepResult: 'state'`));
+/** For a duplicate whose store keeps results, but has none for its key. */
+export function missValue(job: PoppedMessage): void {
+  job.lostValue = NOT_FOUND;
 }

@@ -1,4 +1,5 @@
 /** The results of jobs whose handlers are wrapped to run once. Both jobs of a test have the same key. */
+import { registerHooks } from 'node:module';
 import { DatabaseSync } from 'node:sqlite';
 import { describe, expect, test } from 'vitest';
 import {
@@ -7,6 +8,7 @@ import {
   idempotentInTransaction,
   type JobHandler,
   MemoryMarks,
+  NonRetryableError,
   type PoppedMessage,
   SqliteMarks,
 } from '../../../src/index.ts';
@@ -76,17 +78,72 @@ describe('idempotent() gives a duplicate the result of the first job', () => {
   });
 });
 
-test.each(['idempotentInTransaction', 'idempotentInOwnTransaction'] as const)(
-  '%s() returns the value, and does not finish a duplicate without it',
-  async (name) => {
-    const outcomes = [finishedWith(INVOICE), WITHOUT_RESULT, { state: 'finished' }];
-    expect(await twice(WRAPPERS[name], () => INVOICE, [true, true, 'state'])).toMatchObject({ runs: 1, outcomes });
+const WITHOUT_RESULTS = {
+  idempotentInTransaction: WRAPPERS.idempotentInTransaction,
+  idempotentInOwnTransaction: WRAPPERS.idempotentInOwnTransaction,
+  'idempotent() with a store that lacks resultOf()'(work, { options: { io } }) {
+    const store = Object.assign(new MemoryMarks({ clock: io.clock }), { resultOf: undefined });
+    return idempotent({ store, key, io }, work);
   },
-);
+} satisfies Record<string, Wrap>;
 
-test.each(Object.entries<Wrap>(WRAPPERS))('%s() sets no mark after fail()', async (_, wrap) => {
-  const work = (job: PoppedMessage) => (job.attempts === 0 ? job.fail(new Error('busy')) : INVOICE);
-  expect(await twice(wrap, work, [true])).toMatchObject({ runs: 2, outcomes: [finishedWith(INVOICE)] });
+describe.each(Object.entries<Wrap>(WITHOUT_RESULTS))('%s', (_, wrap) => {
+  test('finishes the duplicate of a handler that returns nothing', async () => {
+    const outcomes = [{ state: 'finished' }, { state: 'finished' }];
+    expect(await twice(wrap, () => {})).toMatchObject({ runs: 1, outcomes });
+  });
+
+  test('refuses a value at the first job, because a duplicate would lack it', async () => {
+    const refused = { state: 'deadLetter', reason: expect.stringContaining('marks cannot keep') };
+    expect(await twice(wrap, () => INVOICE, [true])).toMatchObject({ runs: 1, outcomes: [refused] });
+    expect(await twice(wrap, () => INVOICE, ['state'])).toMatchObject({ outcomes: [{ state: 'finished' }] });
+  });
+});
+
+describe.each(Object.entries<Wrap>(WRAPPERS))('%s()', (_, wrap) => {
+  test('lets the handler around it give each job its result', async () => {
+    const around: Wrap = (work, cluster) => {
+      const once = wrap(work, cluster);
+      return (job, context) => Promise.resolve(once(job, context)).then(() => INVOICE);
+    };
+    const outcomes = [{ state: 'finished' }, finishedWith(INVOICE)];
+    expect(await twice(around, () => 'a row', ['state', true])).toMatchObject({ runs: 1, outcomes });
+    expect(await twice(around, () => 'a row', [true, true])).toMatchObject({ runs: 1, outcomes });
+  });
+
+  test('sets no mark after fail()', async () => {
+    const work = (job: PoppedMessage) => (job.attempts === 0 ? job.fail(new Error('busy')) : undefined);
+    expect(await twice(wrap, work, [true])).toMatchObject({ runs: 2, outcomes: [{ state: 'finished' }] });
+  });
+
+  test('obeys a NonRetryableError in a list', async () => {
+    const work = () => [{ status: 'rejected', reason: new NonRetryableError('declined') }];
+    const outcomes = [{ state: 'deadLetter', reason: expect.stringContaining('declined') }];
+    expect(await twice(wrap, work, [true])).toMatchObject({ runs: 1, outcomes });
+  });
+});
+
+/** Loads the package again with all its files, as a hot reload does. */
+async function secondCopy(): Promise<{ idempotent: typeof idempotent }> {
+  const hooks = registerHooks({
+    resolve(specifier, context, next) {
+      const isOwn = specifier.endsWith('.ts') && context.parentURL?.endsWith('?second');
+      return next(isOwn ? `${specifier}?second` : specifier, context);
+    },
+  });
+  const url = new URL('../../../src/client/idempotent/idempotent.ts?second', import.meta.url);
+  return import(url.href).finally(() => hooks.deregister());
+}
+
+test('idempotent() of a second copy of the package sets no mark after giveBack(), and keeps results', async () => {
+  const second = await secondCopy();
+  const wrap: Wrap = (work, { options: { io } }) =>
+    second.idempotent({ store: new MemoryMarks({ clock: io.clock }), key, io }, work);
+  let calls = 0;
+  const work = (job: PoppedMessage) => (calls++ === 0 ? job.giveBack(100) : INVOICE);
+
+  const outcomes = [finishedWith(INVOICE), finishedWith(INVOICE)];
+  expect(await twice(wrap, work)).toMatchObject({ runs: 2, outcomes });
 });
 
 test('idempotent() sets no mark after a rejection in a list', async () => {
