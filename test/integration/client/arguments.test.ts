@@ -94,6 +94,17 @@ describe('arguments from plain JavaScript are refused with the field and the val
         c.admin().setSchedule('s', { everyMs: 1_000, message: odd({ topic: 't', body: 'x', retryJitter: false }) }),
     ],
     [
+      'setSchedule() takes no third argument',
+      (c) => {
+        const definition = { everyMs: 1_000, message: { topic: 't', body: 'x' } };
+        return Reflect.apply(c.admin().setSchedule, c.admin(), ['s', definition, { skipIfUnfinishedIn: 'g' }]);
+      },
+    ],
+    [
+      'message must be an object like { topic, body }, not a list of 1',
+      (c) => c.producer().send(odd([{ topic: 't', body: 'x' }])),
+    ],
+    [
       'send() takes no options: put delayMs into each message',
       (c) => c.producer().send({ topic: 't', body: 'x' }, { delayMs: 5 }),
     ],

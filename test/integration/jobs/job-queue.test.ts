@@ -252,6 +252,9 @@ test('wrong arguments are refused with their remedy', () =>
       ['addMany', [[{ body: 'x', afer: [] }]], 'did you mean after?'],
       ['result', [{ dedupKey: 'k' }, { timeout: 5 }], 'options of result()'],
       ['result', [[{ dedupKey: 'k' }]], 'one job, not a list'],
+      ['add', ['welcome', { to: 'ann' }], 'data of your own belongs in the body'],
+      ['add', ['x', new Date(0)], 'must be an object like { tag, deliverAt }, not Date'],
+      ['add', ['x', new Map([['delayMs', 5]])], 'must be an object like { tag, deliverAt }, not a Map'],
       ['add', [{}, 'welcome'], 'options of add() must be an object'],
       ['addMany', [[{ name: 'welcome', data: {} }]], 'jobs[0] has data, but no body'],
       ['work', ['welcome', handler], 'the handler must be a function'],
@@ -262,6 +265,10 @@ test('wrong arguments are refused with their remedy', () =>
       ['work', [handler, { batchSize: 5 }], 'batchSize needs a batchHandler'],
       ['work', [handler, { batchHandler: handler }], 'handler and batchHandler cannot be combined'],
       ['setSchedule', ['digest', { everyMs: 1_000, message: {} }], 'job must be an object'],
+      ['setSchedule', ['digest', { everyMs: 1_000 }, { name: 'a', data: {} }], 'takes no third argument'],
+      ['setSchedule', ['digest', { everyMs: 1_000, body: 'x' }], 'use job.body'],
+      ['setSchedule', ['digest', { everyMs: 1_000, limit: 3 }], 'missed, skipIfUnfinished, job'],
+      ['setSchedule', ['digest', { everyMs: 1_000, job: { to: 'ann' } }], 'job.to: scheduled jobs have no such field'],
     ];
     for (const [method, given, text] of calls) await expect(mails[method]?.(...given)).rejects.toThrow(text);
     const missing = {
