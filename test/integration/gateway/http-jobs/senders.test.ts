@@ -75,6 +75,14 @@ test.each([
   expect((await http('POST names/take')).json.jobs[0].body).toMatch(/"M(ü|\\u00fc)ller/);
 });
 
+test.each(['jobs', 'bulk'])('text that is declared as ASCII must be ASCII (%s)', async (route) => {
+  const post = (name: string) =>
+    http(`POST ascii-${route}/${route}`, { body: `{"jobs":[{"body":${name}}]}`, headers: typed('; charset=US-ASCII') });
+  expect(await post(NAME)).toMatchObject({ status: 415, json: { detail: expect.stringContaining('not ASCII') } });
+  await post('"Miller"');
+  expect(await client.jobs(`ascii-${route}`).counts()).toMatchObject({ waiting: 1 });
+});
+
 test.each([
   ['application/octet-stream; charset=ISO-8859-1', '89504e47'],
   ['audio/mpeg; charset=UTF-8', 'fffe9064'],
