@@ -2,7 +2,7 @@ const DECODER = new TextDecoder('utf-8', { fatal: true });
 
 /** Completes the error for a file or a line that utf8Text() refuses. */
 export const NOT_UTF8 =
-  'is not UTF-8 text; save it as UTF-8, or convert it, for example with `iconv -f UTF-16 -t UTF-8`';
+  'is not UTF-8 text; save it as UTF-8, or convert it with `iconv -f ENCODING -t UTF-8` (on Windows, ENCODING is often UTF-16 or WINDOWS-1252)';
 
 /**
  * Decodes text that people write, without its byte order mark. A zero counts as no text: UTF-16 without a mark is often
