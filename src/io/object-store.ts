@@ -87,8 +87,8 @@ export function addressProblem(
     return `${names.url} must be s3://BUCKET/PREFIX or the path of a directory. The address of an S3-compatible server goes into ${names.endpoint}`;
   const problem = endpoint === '' ? null : endpointProblem(endpoint, names.endpoint);
   if (problem !== null) return problem;
-  if (!/^([a-z\d]([a-z\d-]{0,61}[a-z\d])?)?$/i.test(region))
-    return `${names.region} is ${JSON.stringify(region)}: give a name of letters, digits and hyphens, such as eu-central-1`;
+  if (!/^[\w-]{0,64}$/.test(region))
+    return `${names.region} is ${JSON.stringify(region)}: give a name of letters, digits, - and _, such as eu-central-1`;
   return /^(env|file:.+|web-identity|container|instance)$/.test(credentials)
     ? null
     : `${names.credentials} must say where the credentials for ${url} come from: ${CREDENTIAL_SOURCES}`;

@@ -16,7 +16,7 @@ const PORT_FLAGS = ['master', 'volume', 'filer', 's3'].flatMap((part) => [`${par
 async function createBucket(endpoint: string): Promise<void> {
   const connection = { url: new URL(endpoint), agent: new Agent(), maxBytes: 64 * 1024, timeoutMs: 30_000 };
   const credentials = { accessKeyId: KEYS.accessKey, secretAccessKey: KEYS.secretKey };
-  const client = new S3Client({ ...sdkSettings('us-east-1', connection), credentials, forcePathStyle: true });
+  const client = new S3Client({ ...sdkSettings(connection), credentials, forcePathStyle: true });
   await client.send(new CreateBucketCommand({ Bucket: BUCKET }));
 }
 

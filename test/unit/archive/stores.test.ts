@@ -163,6 +163,13 @@ describe('S3', () => {
     expect(conditions).toEqual(['*']);
   });
 
+  test.for(['eu-central-1', 'my_region', 'fips-lab'])('the region %s is signed as it is', async (region) => {
+    const endpoint = await serve(({ headers }) => [200, String(headers.authorization)]);
+    const store = new S3Store({ url: 's3://bucket', endpoint, region, credentials: 'env' }, KEYS);
+
+    expect(String(await store.get('x'))).toMatch(new RegExp(`Credential=id/\\d{8}/${region}/s3/aws4_request`));
+  });
+
   test('a name that is taken and an object that is missing are results, and a missing bucket is not', async () => {
     const store = s3At(await serve(({ method }) => (method === 'PUT' ? [412, ''] : [404, refusal('NoSuchKey')])));
     expect(await store.create('x', new Uint8Array(1))).toBe(false);
@@ -385,7 +392,7 @@ test.for<[Record<string, string>, string]>([
   [{ archiveUrl: 'https://store.example/bucket' }, 'goes into archiveEndpoint'],
   [{ archiveUrl: 's3://bucket' }, 'archiveCredentials must say where'],
   [{ archiveUrl: 's3://bucket', archiveEndpoint: 'store.example:9000' }, 'archiveEndpoint must be like https://HOST'],
-  [{ archiveUrl: 's3://bucket', archiveRegion: 'my_region' }, 'archiveRegion is "my_region": give a name of'],
+  [{ archiveUrl: 's3://bucket', archiveRegion: 'EU (Paris)' }, 'archiveRegion is "EU (Paris)": give a name of'],
   [{ archiveUrl: '/backup' }, 'archiveKeyFile is needed'],
 ])('the settings %j are refused', ([flags, problem]) => {
   expect(() => resolveConfig({ flags })).toThrow(problem);

@@ -111,7 +111,7 @@ async function fromWebIdentity(region: string, env: Environment): Promise<Fetche
   const agent = agentFor(url, env);
 
   try {
-    const { Credentials: issued } = await new STSClient(sdkSettings(region, { url, agent, ...LIMITS })).send(command);
+    const { Credentials: issued } = await new STSClient(sdkSettings({ url, agent, ...LIMITS })).send(command);
     return {
       accessKeyId: issued?.AccessKeyId ?? '',
       secretAccessKey: issued?.SecretAccessKey ?? '',
