@@ -9,7 +9,7 @@ import { Shape } from '../options/shape.ts';
 import { refuseDedupKey } from '../producing/dedup.ts';
 import { checkFields } from '../producing/message-checks.ts';
 import { copyOf } from '../producing/message-copies.ts';
-import { parseChecked } from '../typed/json-body.ts';
+import { parseBody } from '../typed/json-body.ts';
 import { isTypedTopic } from '../typed/typed-topic.ts';
 import type { AnyMessage, Message } from '../types.ts';
 import { replyTopicOf } from './reply-address.ts';
@@ -101,7 +101,7 @@ export class Requests {
       );
     return replySchema === undefined
       ? reply
-      : reply.withData(parseChecked(replySchema, reply.text(), `the reply to ${message.topic}`));
+      : reply.withData(parseBody(replySchema, reply, `the reply to ${message.topic}`));
   }
 
   /** Rejects the waiting requests and further ones. The inboxes end with the client's connections. */

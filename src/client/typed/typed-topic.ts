@@ -3,7 +3,7 @@ import type { StandardSchemaV1 } from '@standard-schema/spec';
 import { checkTopicName } from '../../protocol/names.ts';
 import { type Field, refused, text } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
-import { asynchronous, parseChecked } from './json-body.ts';
+import { asynchronous, parseBody } from './json-body.ts';
 
 /** A topic with a schema for its bodies, made by defineTopic(). Only clients know the schema. */
 export interface TypedTopic<Input = unknown, Output = unknown, ReplyInput = unknown, ReplyOutput = unknown> {
@@ -70,7 +70,7 @@ export function defineTopic<Input, Output, ReplyInput = unknown, ReplyOutput = u
   SCHEMA.read(schema, 'schema');
   OPTIONS.read(options);
   const what = `the body from ${name}`;
-  const parse = (message: { text(): string }): Output => parseChecked(schema, message.text(), what);
+  const parse = (message: { text(): string }): Output => parseBody(schema, message, what);
   return Object.freeze({ name, schema, replySchema: options.reply, parse });
 }
 

@@ -1,12 +1,14 @@
 import { inspect } from 'node:util';
 import { runInNewContext } from 'node:vm';
 import { describe, expect, test } from 'vitest';
+import { z } from 'zod';
 import { DeadLetters } from '../../../src/client/admin/dead-letters.ts';
 import { reasonOf } from '../../../src/client/consuming/send-back.ts';
 import { idempotent } from '../../../src/client/idempotent/idempotent.ts';
 import { MemoryMarks } from '../../../src/client/idempotent/memory-marks.ts';
 import type { LedgerClient } from '../../../src/client/ledger-client.ts';
 import { ReceivedBatch, type ReceivedMessage } from '../../../src/client/message.ts';
+import { defineTopic } from '../../../src/client/typed/typed-topic.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import { checkRequest } from '../../../src/protocol/frame.ts';
 import { Op } from '../../../src/protocol/operations.ts';
@@ -158,6 +160,21 @@ describe('a message', () => {
     expect(received(Buffer.from('{"total":5}')).json<{ total: number }>().total).toBe(5);
     const broken = received(Buffer.from('hello'));
     expect(() => broken.json()).toThrow(new RegExp(`the body of message ${broken.msgId} is no JSON: `));
+  });
+
+  test('json() and data refuse bytes that are not UTF-8, but not a replacement character that was sent', () => {
+    const latin1 = received(Buffer.from('"Müller"', 'latin1'));
+    expect(() => latin1.json()).toThrow(/is no JSON: its bytes are not UTF-8/);
+    expect(() => latin1.data).toThrow(SyntaxError);
+    expect(latin1.text()).toBe('"M\ufffdller"');
+
+    expect(received(Buffer.from('"\ufffd"')).json()).toBe('\ufffd');
+    expect(received(Buffer.from('\ufeff"\ufffd"', 'utf16le')).json()).toBe('\ufffd');
+  });
+
+  test('a typed topic refuses bytes that are not UTF-8', () => {
+    const parse = (): unknown => defineTopic('t', z.string()).parse(received(Buffer.from('"Müller"', 'latin1')));
+    expect(parse).toThrow(/^INVALID_BODY: .*its bytes are not UTF-8/);
   });
 });
 
