@@ -26,6 +26,8 @@ export interface Imported {
   readonly messages: number;
   /** Messages in each of the plan's queues. */
   readonly byQueue: readonly number[];
+  /** When the last of the rounds was stored, ms since 1970. Missing before the first, and in a file of 0.7.0. */
+  readonly storedMs?: number;
 }
 
 /**
@@ -91,7 +93,8 @@ export async function importMessages(
     const sends = [...byGroup].map(([brokerName, batches]) => sendAll(session, brokerName, batches));
     storing = Promise.all(sends).then(() => {
       const byQueue = plan.queues.map((queue, at) => (progress.byQueue[at] as number) + round.messagesIn(queue));
-      progress = { plan, rounds: round.number, cursor, messages: progress.messages + round.messages, byQueue };
+      const messages = progress.messages + round.messages;
+      progress = { plan, rounds: round.number, cursor, messages, byQueue, storedMs: session.core.io.clock.wallMs() };
       return onStored(progress);
     });
     // A failure is thrown by the next call, or at the end of the import.

@@ -118,6 +118,19 @@ test.for([
   },
 );
 
+test('a progress file is continued for a day after its last round, and later only with --again', SLOW, async () => {
+  await cluster.json('topic', 'create', 'stale', '--queues', '2');
+  const recent = await interrupted('stale', linesOf(4_000, 1_000), 2 * DAY_MS);
+  const stale = { ...recent, storedMs: Date.now() - DAY_MS };
+
+  using session = await AdminSession.connect({ endpoints: cluster.local.endpoints });
+  const planned = await planImport(session, 'stale', false);
+  const record = new ImportRecord(session, 'input');
+  expect(await record.begin(planned, recent, false)).toMatchObject({ from: recent });
+  await expect(record.begin(planned, stale, false)).rejects.toThrow(/could be stored twice.*--again/);
+  expect(await record.begin(planned, stale, true)).toMatchObject({ from: stale });
+});
+
 test('the progress of a deleted topic does not skip lines for the next one of its name', SLOW, async () => {
   await cluster.json('topic', 'create', 'gone', '--queues', '2');
   const saved = await interrupted('gone', linesOf(4_000, 1_000));
@@ -127,4 +140,16 @@ test('the progress of a deleted topic does not skip lines for the next one of it
   using session = await AdminSession.connect({ endpoints: cluster.local.endpoints });
   const beginning = new ImportRecord(session, 'input').begin(await planImport(session, 'gone', false), saved, false);
   await expect(beginning).rejects.toThrow('belongs to another topic');
+});
+
+test('an import says so if the brokers cannot remember it', SLOW, async () => {
+  const older = await TestCluster.start({ featureLevelAutoRaise: 'off' }, { groups: 1, replicas: 1 });
+  onTestFinished(() => older.stop());
+  await older.createTopic('unrecorded');
+  await cluster.createTopic('recorded');
+
+  const env = { LEDGERMQ_ENDPOINT: older.local.endpoints.join() };
+  const ran = await cli(['message', 'import', 'unrecorded', '-'], env, linesOf(1));
+  expect(ran).toMatchObject({ exit: 0, stderr: expect.stringContaining('below feature level 14') });
+  expect((await piped('recorded', linesOf(1))).stderr).not.toContain('feature level');
 });

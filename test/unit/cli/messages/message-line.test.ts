@@ -18,6 +18,8 @@ describe('a line of an import', () => {
     ['{"body":"\\ud800"}', 'half of a surrogate pair'],
     ['{"body":"x","orderingKey":"k"}', 'use orderKey'],
     ['{"body":"x","remarks":"k"}', 'put it into properties'],
+    ['{"body":"x","b\\u006fdy":"y"}', 'body is given twice'],
+    ['{"body":"x","properties":{"n":"1","n":"2"}}', 'properties.n is given twice'],
     ['{"body":"x","keys":"k"}', 'keys must be a list of strings'],
     ['{"body":"x","keys":["a b"]}', 'must not be empty or have a space'],
     ['{"body":"x","properties":{"n":1}}', 'properties.n must be a string'],
@@ -29,6 +31,10 @@ describe('a line of an import', () => {
     ['{"body":"x","bornTimeMs":1798761600}', 'bornTimeMs 1798761600 is a time in 1970'],
   ])('%s is refused: %s', (line, reason) => {
     expect(() => parse(line)).toThrow(reason);
+  });
+
+  test('a property may have the name of a field', () => {
+    expect(parse('{"body": "x", "properties": {"body": "y"}}').properties).toEqual([['body', 'y']]);
   });
 
   test('a body above the limit is refused', () => {
