@@ -6,6 +6,7 @@ import { Denials } from '../../../../src/client/login.ts';
 import { LedgerClient } from '../../../../src/index.ts';
 import { LedgerError } from '../../../../src/protocol/errors.ts';
 import { startTestBroker, type TestBroker } from '../../../../src/testing.ts';
+import { tempDisk } from '../../../tools/support/temp-disk.ts';
 import { cli, type Ran } from '../../../unit/cli/run.ts';
 
 describe('a name that does not exist', () => {
@@ -41,12 +42,16 @@ describe('a name that does not exist', () => {
   });
 
   test('a misspelt variable does not send a command to another cluster', async () => {
-    expect(
-      await cli(['topic', 'list', '--endpoint', broker.endpoint], { LEDGERMQ_ENDPOINTS: broker.endpoint }),
-    ).toMatchObject({
-      exit: 2,
-      stderr: expect.stringContaining('did you mean LEDGERMQ_ENDPOINT?'),
-    });
+    const { directory } = tempDisk();
+    const home = { HOME: directory, XDG_CONFIG_HOME: directory, APPDATA: directory };
+    expect(await cli(['context', 'set', 'other', '--endpoint', broker.endpoint], home)).toMatchObject({ exit: 0 });
+    expect(await cli(['context', 'use', 'other'], home)).toMatchObject({ exit: 0 });
+    const env = { ...home, LEDGERMQ_ENDPOINTS: broker.endpoint };
+
+    const stderr = expect.stringContaining('did you mean LEDGERMQ_ENDPOINT?');
+    expect(await cli(['topic', 'list'], env)).toMatchObject({ exit: 2, stderr });
+    expect(await cli(['topic', 'list', '--endpoint', broker.endpoint], env)).toMatchObject({ exit: 0, stderr });
+    expect(await cli(['topic', 'list', '--help'], env)).toMatchObject({ exit: 0 });
   });
 
   test('a group without dead letters gets no warning, also one that only pops', async () => {
