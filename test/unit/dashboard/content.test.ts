@@ -13,5 +13,5 @@ test.each([
   ['long binary data', Buffer.alloc(17, 0xff), { text: Array(16).fill('ff').join(' '), isBinary: true, cut: true }],
   ['a damaged body', null, null],
 ])('the start of %s', (_, body, expected) => {
-  expect(bodyStartOf({ hasBody: body !== null, body } as unknown as ReceivedMessage)).toEqual(expected);
+  expect(bodyStartOf({ hasBody: body !== null, bodyView: body } as unknown as ReceivedMessage)).toEqual(expected);
 });

@@ -53,7 +53,7 @@ function propertiesOf(
   properties: Record<string, string>,
 ): Readonly<Record<string, string>> | undefined {
   const fields = {
-    body: Buffer.of(1),
+    bodyView: Buffer.of(1),
     offset: 0,
     bornTimeMs: 1,
     storeTimeMs: 1,
