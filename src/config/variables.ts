@@ -1,4 +1,4 @@
-import { nearestName } from '../base/nearest.ts';
+import { nearestName, typosBetween } from '../base/nearest.ts';
 
 const PREFIX = 'LEDGERMQ_';
 /**
@@ -32,9 +32,13 @@ export function isServiceVariable(name: string, value: string): boolean {
   return SERVICE_VARIABLE.test(name) || (/_PORT$/.test(name) && SERVICE_ADDRESS.test(value));
 }
 
+const MAX_TYPOS = 2;
+
 export interface UnknownVariable {
   /** The known variable with a similar name; null if there is none. */
   readonly meant: string | null;
+  /** It differs from that one only in a letter or two. Otherwise it may belong to an application. */
+  readonly isTypo: boolean;
   /** For a warning or an error. */
   readonly text: string;
 }
@@ -58,6 +62,7 @@ export function unknownVariables(
     );
     const meant = nearest === null ? null : PREFIX + nearest;
     const advice = meant === null ? '' : `; did you mean ${meant}? Otherwise unset it`;
-    return [{ meant, text: `the variable ${name} has no effect, because there is no such setting${advice}` }];
+    const isTypo = meant !== null && typosBetween(name.toUpperCase(), meant) <= MAX_TYPOS;
+    return [{ meant, isTypo, text: `the variable ${name} has no effect, because there is no such setting${advice}` }];
   });
 }
