@@ -30,15 +30,31 @@ test.each([1, 40])(
     }),
 );
 
-test('only the jobs under way are encoded', () =>
+test('a generator may refill one object, and an invalid value fails only its own job', () =>
   simulate(1, ['a'], async (cluster) => {
     const { mails } = await open(cluster);
-    let encoded = 0;
-    const body = { toJSON: (): string => `${encoded++}`.repeat(100_000) };
-    const added = mails.addMany(range(60).map(() => ({ body })));
-    expect(encoded).toBeLessThan(20);
-    await added;
-    expect(encoded).toBe(60);
+    const row: { value?: unknown } = {};
+    function* jobs() {
+      for (const value of [...range(2_000), new Set([1]), 'last']) yield { body: Object.assign(row, { value }) };
+    }
+    const { results } = await mails.addMany(jobs()).catch((error) => error);
+
+    expect(results[2_000].reason.message).toContain('Set');
+    for (const [at, value] of [
+      [0, 0],
+      [1_999, 1_999],
+      [2_001, 'last'],
+    ] as const)
+      expect((await mails.get(results[at].value))?.message.data).toEqual({ value });
+  }));
+
+test('a bulk whose JSON would fill the memory is refused, and stores nothing', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const { mails } = await open(cluster);
+    await mails.register();
+    const body = { template: 'x'.repeat(2 ** 21) };
+    await expect(mails.addMany(range(100_000).map(() => ({ body })))).rejects.toThrow('up to jobs[511] have more than');
+    expect(await mails.counts()).toMatchObject({ waiting: 0 });
   }));
 
 test.each([
@@ -145,6 +161,11 @@ test('options in a second argument are refused, and the index from map() is not'
       sendBatch: (second) => producer.sendBatch([message], second),
       send: (second) => producer.send(message, second),
     };
+    for (const call of Object.values(calls))
+      await expect(async () => call(new Date())).rejects.toThrow('put deliverAt');
+    for (const name of ['addMany', 'sendMany', 'sendOneWay'])
+      await expect(async () => calls[name]?.('acme')).rejects.toThrow('put orderingKey');
+
     class Options {
       delayMs = 5;
     }

@@ -28,13 +28,14 @@ const COMMON_FAILURES: ReadonlySet<ErrorCode> = new Set([
   'AUTHENTICATION_FAILED',
 ]);
 
-/** How the messages of a bulk reach their queues. An item is a message or a job, as the caller has given it. */
-export interface BulkTarget<Item> {
+/** An encoded message or job, or the reason why it could not be encoded. */
+export type BulkItem = Message | LedgerError;
+
+/** How the messages of a bulk reach their queues. */
+export interface BulkTarget {
   /** For errors. */
   readonly words: { readonly call: string; readonly item: string };
   readonly timeoutMs: number;
-  /** @throws LedgerError if the message is not valid */
-  encode(item: Item): Message;
   store(message: AnyMessage): Promise<SendResult>;
 }
 
@@ -45,21 +46,21 @@ export interface BulkLoad {
 
 /**
  * Sends the messages of one call in parts. The timeout of a message begins when it is sent, so a part must be small
- * enough to be stored in time: its size follows the speed of the parts before it. Only the parts under way are encoded.
+ * enough to be stored in time: its size follows the speed of the parts before it.
  */
-export class Bulk<Item> {
+export class Bulk {
   /** One for each message; complete when `settled` has resolved. */
   readonly results: PromiseSettledResult<SendResult>[];
   readonly #clock: Clock;
   readonly #load: BulkLoad;
-  readonly #target: BulkTarget<Item>;
-  readonly #items: readonly Item[];
+  readonly #target: BulkTarget;
+  readonly #items: readonly BulkItem[];
   #sent = 0;
   #partWeight = 0;
   #failure: LedgerError | null = null;
   #lastPart: Promise<void> = Promise.resolve();
 
-  constructor(clock: Clock, load: BulkLoad, target: BulkTarget<Item>, items: readonly Item[]) {
+  constructor(clock: Clock, load: BulkLoad, target: BulkTarget, items: readonly BulkItem[]) {
     this.#clock = clock;
     this.#load = load;
     this.#target = target;
@@ -107,7 +108,8 @@ export class Bulk<Item> {
     let before: Message | undefined;
     while (this.#sent < this.#items.length && weight < this.#partWeight) {
       try {
-        const message = this.#target.encode(this.#items[this.#sent++] as Item);
+        const message = this.#items[this.#sent++] as BulkItem;
+        if (message instanceof Error) throw message;
         weight += weightOf(message, before ?? message);
         before = message;
         sends.push(this.#target.store(message));
@@ -148,7 +150,7 @@ function isCommon(error: unknown): error is LedgerError {
 }
 
 /** The code must not leave open whether the message is stored. */
-function notSent({ words: { call, item } }: BulkTarget<never>, cause: LedgerError): LedgerError {
+function notSent({ words: { call, item } }: BulkTarget, cause: LedgerError): LedgerError {
   const code = COMMON_FAILURES.has(cause.code) ? cause.code : 'RETRIES_EXHAUSTED';
   return new LedgerError(
     code,

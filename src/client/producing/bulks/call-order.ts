@@ -2,11 +2,12 @@ import type { Clock } from '../../../io/clock.ts';
 import { LedgerError } from '../../../protocol/errors.ts';
 import { PRODUCER_DEFAULTS } from '../../options.ts';
 import type { Router } from '../../router.ts';
-import type { Message, SendResult } from '../../types.ts';
-import { Bulk, type BulkLoad, type BulkTarget } from './bulk.ts';
+import { nameOf } from '../../typed/typed-topic.ts';
+import type { AnyMessage, SendResult } from '../../types.ts';
+import { Bulk, type BulkItem, type BulkLoad, type BulkTarget } from './bulk.ts';
 
 /** The fields of a message that decide which other messages it must not overtake. Nothing has checked them yet. */
-type Keyed = Pick<Message, 'orderingKey' | 'dedupKey' | 'queue'>;
+type Keyed = Pick<AnyMessage, 'topic' | 'orderingKey' | 'dedupKey' | 'queue'>;
 
 /** Resolves when a call has no unsent messages: with null, or with the error of those that it has given up. */
 type Sending = Promise<LedgerError | null>;
@@ -17,10 +18,9 @@ export interface ClientBulks extends BulkLoad {
   readonly sendings: Set<Sending>;
 }
 
-export interface OrderedTarget<Item> extends BulkTarget<Item> {
+export interface OrderedTarget extends BulkTarget {
   /** The application chooses the queues, by any field. */
   readonly hasSelector: boolean;
-  topicOf(item: Item): string;
 }
 
 /**
@@ -48,7 +48,7 @@ export class CallOrder {
   }
 
   /** Whether a message must be sent with behind(). */
-  holdsBack<Item extends Keyed>(target: OrderedTarget<Item>, item: Item): boolean {
+  holdsBack(target: OrderedTarget, item: Keyed): boolean {
     return this.#lastSendings.size > 0 && this.#earlier(target, [item]).size > 0;
   }
 
@@ -56,11 +56,7 @@ export class CallOrder {
    * Calls `send` when the earlier calls with the keys of `item` have sent all.
    * @throws LedgerError BUSY if too many calls wait
    */
-  behind<Item extends Keyed, Result>(
-    target: OrderedTarget<Item>,
-    item: Item,
-    send: () => Promise<Result>,
-  ): Promise<Result> {
+  behind<Result>(target: OrderedTarget, item: Keyed, send: () => Promise<Result>): Promise<Result> {
     return new Promise((resolve, reject) => {
       const sending = failureOf(this.#admit(target, [item])).then((failure) => {
         if (failure === null) resolve(send());
@@ -72,10 +68,7 @@ export class CallOrder {
   }
 
   /** @returns the result of each message @throws LedgerError BUSY if too many calls wait */
-  async many<Item extends Keyed>(
-    target: OrderedTarget<Item>,
-    items: readonly Item[],
-  ): Promise<PromiseSettledResult<SendResult>[]> {
+  async many(target: OrderedTarget, items: readonly BulkItem[]): Promise<PromiseSettledResult<SendResult>[]> {
     const earlier = this.#admit(target, items);
     const bulk = new Bulk(this.#clock, this.#ofClient, target, items);
     const sending =
@@ -89,7 +82,7 @@ export class CallOrder {
   }
 
   /** @returns the calls to wait for */
-  #admit<Item extends Keyed>(target: OrderedTarget<Item>, items: readonly Item[]): ReadonlySet<Sending> {
+  #admit(target: OrderedTarget, items: readonly (Keyed | LedgerError)[]): ReadonlySet<Sending> {
     const earlier = this.#earlier(target, items);
     if (earlier.size > 0 && this.#sendings.size >= PRODUCER_DEFAULTS.maxWaitingSends)
       throw new LedgerError(
@@ -99,7 +92,7 @@ export class CallOrder {
     return earlier;
   }
 
-  #earlier<Item extends Keyed>(target: OrderedTarget<Item>, items: readonly Item[]): ReadonlySet<Sending> {
+  #earlier(target: OrderedTarget, items: readonly (Keyed | LedgerError)[]): ReadonlySet<Sending> {
     if (this.#lastSendings.size === 0) return new Set();
     return new Set(this.#keysOf(target, items).flatMap((key) => this.#lastSendings.get(key) ?? []));
   }
@@ -119,11 +112,12 @@ export class CallOrder {
   /**
    * The topic alone is the key that all its messages share, when their own keys do not tell which of them are ordered.
    */
-  #keysOf<Item extends Keyed>(target: OrderedTarget<Item>, items: readonly Item[]): string[] {
+  #keysOf(target: OrderedTarget, items: readonly (Keyed | LedgerError)[]): string[] {
     const keys = new Set<string>();
     for (const item of items) {
+      if (item instanceof Error) continue;
       const { orderingKey, dedupKey, queue } = item;
-      const topic = target.topicOf(item);
+      const topic = nameOf(item.topic);
       // A topic with one queue keeps the order of all messages, and a topic without a route may be one.
       if (target.hasSelector || (this.#router.topic(topic)?.queues.length ?? 1) === 1) keys.add(topic);
       if (typeof orderingKey === 'string') keys.add(`${topic} ${orderingKey}`);
