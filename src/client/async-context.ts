@@ -16,7 +16,7 @@ export function inFreshScopes<A extends unknown[], R>(callback: (...given: A) =>
 }
 
 /** Binds the callback of one call, which runs once, to the context of its caller, as a promise would. */
-export function inCallersScope<A extends unknown[]>(callback: (...given: A) => void): (...given: A) => void {
+export function inCallersScope<A extends unknown[], R>(callback: (...given: A) => R): (...given: A) => R {
   const caller = new AsyncResource(RESOURCE_TYPE);
   return (...given) => caller.runInAsyncScope(callback, undefined, ...given);
 }
