@@ -163,6 +163,8 @@ test.each([
   ['text/plain', '4dfc', 'not UTF-8'],
   ['application/xml; charset=utf-8', '4dfc', 'not UTF-8'],
   ['text/plain; charset=Shift_JIS', '41ff42', 'not SHIFT_JIS'],
+  ['text/plain', '4d006100', 'a zero byte'],
+  ['application/json; charset=utf-8', '3100', 'a zero byte'],
   ['application/json; charset=UTF-32', 'fffe000031000000', '"UTF-32" is not known'],
 ])('%s that is no text in its charset gets 415, and is not stored', async (type, hex, cause) => {
   await client.jobs('unread').register();
