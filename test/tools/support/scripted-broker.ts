@@ -322,6 +322,9 @@ export class ScriptedGroup {
         connection.send(encodeResponse(Op.offsetFetch, requestId, { offsets }));
         return;
       }
+      case Op.topicList:
+        connection.send(encodeResponse(Op.topicList, requestId, { topics: [] }));
+        return;
       case Op.queueRange: {
         if (this.refuseRanges !== null) {
           connection.send(encodeRefusal(requestId, this.refuseRanges));
