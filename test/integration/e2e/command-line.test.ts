@@ -277,14 +277,14 @@ describe('command line', () => {
     expect(output.trim().split('\n')).toHaveLength(300);
   });
 
-  test('send reports what became of every line when one of them fails', async () => {
+  test('send names a line that is too long, and prints each line that it has stored', async () => {
     await cluster.json('topic', 'create', 'mixed', '--queues', '1');
     const input = ['first', 'x'.repeat(5 * MIB), 'third', 'fourth'].join('\n');
     const ran = await cli(['send', 'mixed', '--json', '--endpoint', cluster.local.endpoints.join(',')], {}, input);
     expect(ran.exit).toBe(Exit.failed);
-    expect(ran.stderr).toContain('not acknowledged: line 2\n');
-    expect(ran.stderr).toContain('MESSAGE_TOO_LARGE');
-    expect(await cluster.json('topic', 'describe', 'mixed')).toMatchObject({ messages: lines(ran.stdout).length });
+    expect(ran.stderr).toContain('line 2 has more than 4194304 bytes');
+    const printed = ran.stdout.split('\n').length - 1;
+    expect(await cluster.json('topic', 'describe', 'mixed')).toMatchObject({ messages: printed });
   });
 
   test('bench produce, consume and e2e print the stated document', async () => {

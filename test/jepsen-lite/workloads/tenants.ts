@@ -74,15 +74,13 @@ export class TenantsWorkload implements Workload {
   }
 
   async #pop(lane: Lane): Promise<void> {
-    await using consumer = this.#stage
-      .client()
-      .popConsumer({
-        group: QUEUE,
-        topic: QUEUE,
-        consumeFromWhere: 'first',
-        invisibleMs: INVISIBLE_MS,
-        maxAttempts: 0xffff,
-      });
+    await using consumer = this.#stage.client().popConsumer({
+      group: QUEUE,
+      topic: QUEUE,
+      consumeFromWhere: 'first',
+      invisibleMs: INVISIBLE_MS,
+      maxAttempts: 0xffff,
+    });
     while (!this.#isDrained) await this.#work(lane, consumer);
   }
 

@@ -267,15 +267,17 @@ test('operators register job queues, also for a user who may only send', SLOW, a
   const warnings: string[] = [];
   const logger = { warn: (text: string) => void warnings.push(text) };
   await using sender = new LedgerClient({ ...where, credentials: { user: 'web', password: 'second' }, logger });
-  for (const queue of ['mails', 'texts', 'texts']) await sender.jobs(queue).add('hello');
-  expect(warnings).toEqual([expect.stringContaining('ledgermq topic create texts --workers texts')]);
+  await sender.jobs('mails').add('hello');
+  await expect(sender.jobs('texts').add('hello')).rejects.toThrow('ledgermq topic create texts --workers texts');
+  expect(warnings).toEqual([]);
   for (const queue of ['mails', 'texts'])
     await expect(sender.jobs(queue).work(() => {})).rejects.toMatchObject({ code: 'NO_PERMISSION' });
   await using stranger = new LedgerClient({ ...where, credentials: { user: 'web', password: 'wrong' }, logger: false });
   await expect(stranger.jobs('texts').work(() => {})).rejects.toMatchObject({ code: 'AUTHENTICATION_FAILED' });
 
   expect(await broker.cli('topic', 'create', 'texts', '--workers')).toMatchObject({ exit: 0 });
-  expect(await broker.client.admin().lag('texts')).toBe(2);
+  await sender.jobs('texts').add('hello');
+  expect(await broker.client.admin().lag('texts')).toBe(1);
   const second = ['topic', 'create', 'texts', '--workers', 'audit'];
   expect(await broker.cli(...second)).toMatchObject({ exit: 1, stderr: expect.stringContaining('workers (texts)') });
   expect(await broker.cli(...second, '--from', 'last')).toMatchObject({ exit: 0 });
