@@ -95,7 +95,7 @@ export function describeLogins(languages: readonly Language[], driverOf: (langua
     expect(await run('operator', 'updateTopic -c secured -t orders-new')).toContain('success');
     expect(await run('shop', 'deleteTopic -c secured -t orders-new')).toMatch(/CODE: 16 .*Delete/);
     expect(await run('shop', 'updateSubGroup -c secured -g billing -r 1')).toMatch(/CODE: 16 .*Update/);
-    expect(await run('shop', 'resetOffsetByTime -g billing -t orders-new -s 1')).toMatch(/CODE: 16 .*Update/);
+    expect(await run('shop', 'resetOffsetByTime -g billing -t orders-new -s 0')).toMatch(/CODE: 16 .*Update/);
     expect(await native.admin().topics(['orders-new'])).toHaveLength(1);
   });
 }

@@ -65,12 +65,12 @@ export function describeMqadmin(clientOf: () => Client): void {
     await untilAll(received, numbers(8));
     await until('the offsets are committed', async () => (await stage.admin.lag('watchers')) === 0, WAIT_MS);
     expect(await run(client, 'consumerConnection -g watchers')).toMatch(/@watcher .*watched/s);
-    await run(client, 'resetOffsetByTime -g watchers -t watched -s 1');
+    await run(client, 'resetOffsetByTime -g watchers -t watched -s 0');
     await until('the running consumer gets the messages again', () => received.length >= 16, WAIT_MS);
     expect(sorted(bodies(received))).toEqual(sorted([...numbers(8), ...numbers(8)]));
     await driver.ask({ do: 'stop', client: 'watcher' });
 
-    await run(client, 'resetOffsetByTime -g watchers -t watched -s 1');
+    await run(client, 'resetOffsetByTime -g watchers -t watched -s 0');
     expect(await run(client, 'consumerProgress -g watchers')).toMatch(/Diff Total: 8\b/);
     await run(client, 'deleteSubGroup -c local -g watchers');
     await expect(stage.admin.describeGroup('watchers')).rejects.toMatchObject({ code: 'GROUP_NOT_FOUND' });
