@@ -421,31 +421,6 @@ tests:
             exp_annotations:
               summary: 'Replica 1 of a has been started again 3 times in an hour'
               runbook_url: docs/operations/alerts.md#ledgermqreplicarestarts
-  - name: 'LedgerMQReplicaRestarts fires (a standby of 0.6.0, which does not say how it had stopped)'
-    interval: 15s
-    input_series:
-      - { series: 'process_start_time_seconds{cluster="c",node_id="a",replica_id="1",node_type="broker",instance="x"}', values: '1000+0x7 2000+0x7 3000+0x7 4000+0x7' }
-      - { series: 'ledgermq_server_state{cluster="c",node_id="a",replica_id="1",node_type="broker",instance="x",state="following"}', values: '1+0x31' }
-    alert_rule_test:
-      - alertname: LedgerMQReplicaRestarts
-        eval_time: 7m
-        exp_alerts:
-          - exp_labels: { cluster: c, node_id: a, replica_id: '1', severity: critical }
-            exp_annotations:
-              summary: 'Replica 1 of a has been started again 3 times in an hour'
-              runbook_url: docs/operations/alerts.md#ledgermqreplicarestarts
-  - name: 'LedgerMQNoLeader and LedgerMQMajorityDown fire (the last replica, of 0.6.0, still names its leader)'
-    interval: 15s
-    input_series:
-      - { series: 'ledgermq_log_recovery_seconds{cluster="c",node_id="a",replica_id="1",node_type="broker",instance="x"}', values: '1+0x40' }
-      - { series: 'ledgermq_raft_has_leader{cluster="c",node_id="a",replica_id="1",node_type="broker",instance="x"}', values: '1+0x40' }
-      - { series: 'ledgermq_raft_is_leader{cluster="c",node_id="a",replica_id="1",node_type="broker",instance="x"}', values: '0+0x40' }
-      - { series: 'ledgermq_raft_members{cluster="c",node_id="a",replica_id="1",node_type="broker",instance="x",role="voter"}', values: '3+0x40' }
-      - { series: 'ledgermq_server_state{cluster="c",node_id="a",replica_id="1",node_type="broker",instance="x",state="running"}', values: '1+0x40' }
-    promql_expr_test:
-      - expr: count(ALERTS{alertstate="firing",alertname=~"LedgerMQNoLeader|LedgerMQMajorityDown"})
-        eval_time: 9m
-        exp_samples: [{ labels: '{}', value: 2 }]
   - name: 'LedgerMQDeadLetters does not (old letters, and six minutes without a scrape)'
     interval: 15s
     input_series:

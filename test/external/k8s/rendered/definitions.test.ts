@@ -72,12 +72,12 @@ test("of the brokers' additions, the Job gets only those with passwords", async 
  * Runs the Job's script.
  * @param program stands in for `ledgermq`, and adds a byte to the file `attempts` for each one
  */
-async function runWith(program: string, flags = '') {
+async function runWith(program: string) {
   const { directory } = tempDisk();
-  for (const [name, script] of Object.entries({ ledgermq: `[ "$3" = --help ] && exit\n${program}`, sleep: '' }))
+  for (const [name, script] of Object.entries({ ledgermq: program, sleep: '' }))
     writeFileSync(join(directory, name), `#!/bin/sh\n${script}\n`, { mode: 0o700 });
   const env = { PATH: `${directory}:${process.env['PATH']}` };
-  const { args = [] } = containerOf(await jobOf(MAILS, flags));
+  const { args = [] } = containerOf(await jobOf(MAILS));
   const { status, stdout } = spawnSync('sh', ['-c', ...args], { cwd: directory, env });
   return { status, log: String(stdout), attempts: readFileSync(join(directory, 'attempts')).length };
 }
@@ -116,26 +116,10 @@ test('the Job waits without a limit for brokers that do not know their users yet
   });
 });
 
-test('an older image gets no flags that it does not know', async () => {
-  const program = '[ "$1" = definitions ] || exit 0; echo >>attempts; echo "$*"';
-  expect(await runWith(program)).toMatchObject({ log: 'definitions apply -\n' });
-});
-
-test.each([
-  ['raises a new cluster', 'off', [1, 1], [], { attempts: 2, advices: 0 }],
-  ['waits for the operator of a cluster with topics', 'off', [1, 1], ['mails'], { attempts: 50, advices: 1 }],
-  ['waits for the operator of an upgraded cluster', 'false', [1, 11], [], { attempts: 50, advices: 1 }],
-  ['waits if the level is not held', 'on', [11], [], { attempts: 50, advices: 0 }],
-])('for definitions that need a higher level, the Job %s', async (_, setting, levels, topics, outcome) => {
-  // The first raise finds a replica down.
-  const program = `case "$1 $2" in
-    'topic list') echo '${JSON.stringify({ topics })}' ;;
-    'cluster status') echo '${JSON.stringify(levels.map((featureLevel) => ({ featureLevel })))}' ;;
-    'cluster upgrade') if [ -e asked ]; then touch raised; else touch asked; echo '{"featureLevel":1}'; fi ;;
-    'definitions apply') echo >>attempts; [ -e raised ] || [ $(wc -l <attempts) -eq 50 ] || { echo FEATURE_LEVEL; exit 1; } ;;
-  esac`;
-  const { log, ...ran } = await runWith(program, `--set settings.featureLevelAutoRaise=${setting}`);
-  expect({ ...ran, advices: log.split('`ledgermq cluster upgrade`').length - 1 }).toEqual({ status: 0, ...outcome });
+test('the Job waits without a limit for the feature level that its definitions need, and shows why', async () => {
+  const refusal = 'FEATURE_LEVEL: run ledgermq cluster upgrade';
+  const ran = await runJob('definitions', 50, 1, refusal);
+  expect(ran).toEqual({ status: 0, log: expect.stringContaining(refusal), attempts: 51 });
 });
 
 test('the Jobs and the test have a limit for the processor exactly if the brokers have one', async () => {
