@@ -8,6 +8,7 @@ import type { Observations } from './diagnosis/observations.ts';
 import type { BrokerLimits } from './limits.ts';
 import type { BrokerMetrics } from './ports.ts';
 import type { QuotaMeters } from './quotas/quota-meters.ts';
+import { LOWEST_SERVED_LEVEL } from './settings/state/feature-level.ts';
 import type { BrokerStateMachine } from './state/state-machine.ts';
 
 /** Dependencies that all services of a broker share. */
@@ -30,7 +31,7 @@ export interface BrokerContext {
 /**
  * Reports whether this replica leads, and whether it is ready. It is ready once it has applied an entry of its own
  * term: then its state includes everything that earlier leaders acknowledged (Raft paper, section 8). Before that,
- * committed topics or owners may be missing.
+ * committed topics or owners may be missing. Its group must also have `LOWEST_SERVED_LEVEL`.
  *
  * A leader is not ready either while it is barred, because another site may serve its group (src/standby).
  */
@@ -38,6 +39,7 @@ export class Leadership {
   /** Term in which this replica leads; 0 if it does not lead. */
   #leaderTerm = 0;
   #appliedTerm = 0;
+  #hasServedLevel = false;
   #isClosed = false;
   #bar: string | null = null;
   #ending = new AbortController();
@@ -58,6 +60,11 @@ export class Leadership {
 
   /** Like `ready`, but also while the leader is barred. */
   get isEstablished(): boolean {
+    return this.hasAppliedNoop && this.#hasServedLevel;
+  }
+
+  /** Like `isEstablished`, but at any feature level. */
+  get hasAppliedNoop(): boolean {
     return this.#leaderTerm !== 0 && this.#appliedTerm === this.#leaderTerm && !this.#isClosed;
   }
 
@@ -90,6 +97,13 @@ export class Leadership {
   noopApplied(term: number): boolean {
     const before = this.ready;
     this.#appliedTerm = term;
+    return this.ready && !before;
+  }
+
+  /** @returns whether this replica became ready by the group's feature level */
+  levelApplied(featureLevel: number): boolean {
+    const before = this.ready;
+    this.#hasServedLevel = featureLevel >= LOWEST_SERVED_LEVEL;
     return this.ready && !before;
   }
 

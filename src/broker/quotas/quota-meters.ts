@@ -43,8 +43,8 @@ class Meter {
   }
 }
 
-/** The agent name that the command line sends. */
-const COMMAND_LINE = 'ledgermq-cli';
+/** The agent that the command line sends. That of 0.7.0 has no version. */
+const COMMAND_LINE = /^ledgermq-cli(\/|$)/;
 
 /**
  * Measures the use of quotas. This is only the replica's memory, so a new leader begins with full buckets. Rates are
@@ -72,7 +72,7 @@ export class QuotaMeters implements Lifecycle {
     this.#refresh();
     const meter = this.#meterOf(session.clientId);
     // The command line is always admitted. Otherwise a quota of 0 connections for all clients could never be removed.
-    if (meter?.full === true && session.agent !== COMMAND_LINE) {
+    if (meter?.full === true && !COMMAND_LINE.test(session.agent)) {
       this.#count(meter);
       return false;
     }

@@ -1,4 +1,4 @@
-import { FIRST_FEATURE_LEVEL } from '../../broker/settings/state/feature-level.ts';
+import { LOWEST_SERVED_LEVEL } from '../../broker/settings/state/feature-level.ts';
 import type { GroupRecord } from '../../routing/records.ts';
 
 /**
@@ -6,9 +6,12 @@ import type { GroupRecord } from '../../routing/records.ts';
  * group can go back to every release to which all of them can.
  */
 export class StartingLevel {
-  /** Groups that were seen at the first level. An operator who raises one of them has not decided for this group. */
+  /**
+   * Groups that were seen at the level at which all begin. They may be as new as this one, and an operator who raises
+   * one of them has not decided for this group.
+   */
   readonly #unraised = new Set<string>();
-  #level: number = FIRST_FEATURE_LEVEL;
+  #level: number = LOWEST_SERVED_LEVEL;
 
   get level(): number {
     return this.#level;
@@ -16,11 +19,11 @@ export class StartingLevel {
 
   observe(others: readonly Pick<GroupRecord, 'brokerName' | 'featureLevel'>[]): void {
     for (const { brokerName, featureLevel } of others)
-      if (featureLevel === FIRST_FEATURE_LEVEL) this.#unraised.add(brokerName);
+      if (featureLevel !== undefined && featureLevel <= LOWEST_SERVED_LEVEL) this.#unraised.add(brokerName);
 
     const older = others.filter(({ brokerName }) => !this.#unraised.has(brokerName));
     // A group that does not name its level may have any.
-    const levels = older.map(({ featureLevel }) => featureLevel ?? FIRST_FEATURE_LEVEL);
-    this.#level = levels.length === 0 ? FIRST_FEATURE_LEVEL : Math.min(...levels);
+    const levels = older.map(({ featureLevel }) => featureLevel ?? LOWEST_SERVED_LEVEL);
+    this.#level = levels.length === 0 ? LOWEST_SERVED_LEVEL : Math.min(...levels);
   }
 }

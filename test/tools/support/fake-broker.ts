@@ -4,6 +4,7 @@ import { DEFAULT_BROKER_LIMITS } from '../../../src/broker/limits.ts';
 import type { BrokerMetrics } from '../../../src/broker/ports.ts';
 import { NO_METRICS } from '../../../src/broker/ports.ts';
 import type { Request } from '../../../src/broker/session.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
 import type { SettingName } from '../../../src/broker/settings/state/settings.ts';
 import { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
 import { TurnScheduler } from '../../../src/io/turn-scheduler.ts';
@@ -117,8 +118,8 @@ export class BrokerHarness {
   readonly lastEvents = new Map<string, EventFields>();
   readonly damaged: number[] = [];
   filteredBytes = 0;
-  /** Level 0: a member has not announced its level, so the group's level is not raised. */
-  readonly featureLevel = { announcedLevel: () => 0, autoRaise: true };
+  /** The group's first leader raises it to the announced level, and at least to the lowest that it serves. */
+  readonly featureLevel = { announcedLevel: () => NEWEST_FEATURE_LEVEL, autoRaise: true };
   /** Stands for the replica's handling of a membership change. */
   membershipChange: (change: unknown) => Promise<void> = () => Promise.resolve();
   #requestId = 0;

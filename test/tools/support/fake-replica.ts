@@ -74,10 +74,12 @@ export class FakeReplica implements ReplicaApi {
     this.setRole({ role: 'leader', term, leader: this.id });
     this.propose(EntryType.noop, 0, 0, 0, new Uint8Array(4));
   }
-  /** Wins an election and commits the no-op, so that the broker is ready. */
+  /** Wins an election and commits the no-op, so that the broker is ready. In a new log, it also commits the raise. */
   leadReady(term = this.#role.term + 1): void {
+    const isNew = this.#applied === 0;
     this.lead(term);
     this.commit();
+    if (isNew) this.commit();
   }
   follow(term: number, leader = 2): void {
     this.setRole({ role: 'follower', term, leader });

@@ -1,5 +1,6 @@
 import { type BrokerContext, Leadership } from '../../../src/broker/context.ts';
 import type { PendingCommands } from '../../../src/broker/proposals/pending-commands.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
 import { TopicReconciler } from '../../../src/broker/topics/topic-reconciler.ts';
 import type { Scheduler } from '../../../src/io/scheduler.ts';
 import type { AppliedTopic, TopicRecord } from '../../../src/routing/records.ts';
@@ -46,6 +47,7 @@ export function reconcilerOf(
   const leadership = new Leadership();
   leadership.roleChanged(true, 1);
   leadership.noopApplied(1);
+  leadership.levelApplied(NEWEST_FEATURE_LEVEL);
   const proposed: object[] = [];
   const context = {
     scheduler,

@@ -1,4 +1,8 @@
 import { expect, test } from 'vitest';
+import {
+  LOWEST_SERVED_LEVEL as LOWEST,
+  NEWEST_FEATURE_LEVEL as NEWEST,
+} from '../../../../src/broker/settings/state/feature-level.ts';
 import { openCore } from '../../../../src/client/open-core.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { StartingLevel } from '../../../../src/server/cluster/starting-level.ts';
@@ -20,38 +24,34 @@ async function settledLevels(cluster: Cluster) {
   );
 }
 
-test('with a held level, new broker groups begin at the lowest level of the others, and stay there', () =>
+test('with a held level, new broker groups begin at the level of the others', () =>
   withHeldLevel(async (cluster) => {
-    await raise(cluster, 'a', 12);
-    await raise(cluster, 'b', 11);
+    for (const brokerName of ['a', 'b']) await raise(cluster, brokerName, NEWEST);
+    for (const brokerName of ['c', 'd']) cluster.kill(brokerName);
     await cluster.sleep(5_000);
     for (const brokerName of ['c', 'd']) {
-      cluster.kill(brokerName);
       cluster.empty(brokerName);
       cluster.start(brokerName);
     }
-    expect(await settledLevels(cluster)).toEqual([12, 11, 11, 11]);
-
-    for (const brokerName of ['b', 'c']) await raise(cluster, brokerName, 12);
-    expect(await settledLevels(cluster)).toEqual([12, 12, 12, 11]);
+    expect(await settledLevels(cluster)).toEqual([NEWEST, NEWEST, NEWEST, NEWEST]);
   }));
 
 test('the groups of a new cluster wait for the operator, also after a restart beside a raised one', () =>
   withHeldLevel(async (cluster) => {
-    expect(await settledLevels(cluster)).toEqual([1, 1, 1, 1]);
-    await raise(cluster, 'a', 12);
-    expect(await settledLevels(cluster)).toEqual([12, 1, 1, 1]);
+    expect(await settledLevels(cluster)).toEqual([LOWEST, LOWEST, LOWEST, LOWEST]);
+    await raise(cluster, 'a', NEWEST);
+    expect(await settledLevels(cluster)).toEqual([NEWEST, LOWEST, LOWEST, LOWEST]);
 
     cluster.kill('b');
     cluster.start('b');
-    expect(await settledLevels(cluster)).toEqual([12, 1, 1, 1]);
+    expect(await settledLevels(cluster)).toEqual([NEWEST, LOWEST, LOWEST, LOWEST]);
   }));
 
 test('a new group waits for one whose leader does not name its level', () => {
   const starting = new StartingLevel();
-  const raised = { brokerName: 'a', featureLevel: 12 };
+  const raised = { brokerName: 'a', featureLevel: NEWEST };
   starting.observe([raised, { brokerName: 'b' }]);
-  expect(starting.level).toBe(1);
-  starting.observe([raised, { brokerName: 'b', featureLevel: 10 }]);
-  expect(starting.level).toBe(10);
+  expect(starting.level).toBe(LOWEST);
+  starting.observe([raised, { brokerName: 'b', featureLevel: NEWEST }]);
+  expect(starting.level).toBe(NEWEST);
 });

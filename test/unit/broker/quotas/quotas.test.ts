@@ -191,11 +191,11 @@ describe('quotas', () => {
   });
 
   // Otherwise a quota of no connections for all clients could never be removed.
-  test('whatever the quotas are, the command line is let in', () => {
+  test.each(['ledgermq-cli', 'ledgermq-cli/0.8.0'])('whatever the quotas are, %s is let in', (agent) => {
     const broker = ready();
     broker.ask(broker.session(), Op.quotaSet, client('*', { connections: 0 }));
     expect(open(broker, 'application')).toBe('QUOTA_EXCEEDED');
-    const session = Object.assign(new FakeSession(), { agent: 'ledgermq-cli' });
+    const session = Object.assign(new FakeSession(), { agent });
     const hello = {
       minVersion: 1,
       maxVersion: 1,
@@ -241,12 +241,6 @@ describe('quotas', () => {
     expect(send(broker, one, 'shop%b', 8)[0]).toBe(0);
     expect(send(broker, two, 'shop%c')[0]).toBe(QUOTA);
     expect(send(broker, two, 'other')[0]).toBe(0);
-  });
-
-  test('below the feature level that knows them quotas are refused', () => {
-    const broker = BrokerHarness.ready();
-    expect(broker.ask(broker.session(), Op.quotaSet, client('c', { messagesPerSecond: 4 }))).toBe('FEATURE_LEVEL');
-    expect(broker.ask(broker.session(), Op.quotaList, {})).toEqual({ quotas: [] });
   });
 
   test('quotas are in the log: the next leader holds to them, and a restored state has them', () => {

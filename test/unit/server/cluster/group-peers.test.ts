@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import { type BrokerConfig, resolveConfig } from '../../../../src/config.ts';
 import type { Io } from '../../../../src/io/io.ts';
 import { type GroupMembership, NOBODY } from '../../../../src/replica/membership/membership.ts';
-import { PeerLinks } from '../../../../src/replica/peers/peer-links.ts';
 import { GroupPeers } from '../../../../src/server/cluster/group-peers.ts';
 import { ManualClock } from '../../../tools/support/manual-clock.ts';
 import { seededRandom } from '../../log/support.ts';
@@ -39,7 +39,7 @@ function pairWith(memberships: ReadonlyMap<number, GroupMembership>) {
       isForced: () => false,
       leader: () => ({ isKnown: false, wasKnown: false }),
       conflict: () => undefined,
-      featureLevels: () => ({ featureLevel: 1, newestFeatureLevel: 1 }),
+      featureLevels: () => ({ featureLevel: 1, newestFeatureLevel: NEWEST_FEATURE_LEVEL }),
       health: () => ({ belowReserve: false, priority: 0 }),
       formed: () => undefined,
       levelAnnounced: () => undefined,
@@ -57,7 +57,7 @@ function pairWith(memberships: ReadonlyMap<number, GroupMembership>) {
     };
     return peers;
   };
-  return { clock, net, heard, side };
+  return { clock, heard, side };
 }
 
 test('who comes to the epoch of raft recover in its log is heard by those who are in it, over new links', async () => {
@@ -102,34 +102,3 @@ test('a replica that was added again is heard by a member that does not know it,
   await clock.run(100);
   expect(heard).toEqual(['1 hears 2']);
 });
-
-test.each([
-  ['a member never', 'i2', []],
-  ['an emptied replica', 'emptied', [1]],
-])(
-  'of an older release, %s learns the epoch of a recovered replica that dials it',
-  async (_, incarnation, expected) => {
-    const recovered: GroupMembership = { ...NOBODY, voters: [1], replacing: [2], members: IDS.map(member), epoch: 1 };
-    const { clock, net, side } = pairWith(new Map([[1, recovered]]));
-    const epochs: (number | undefined)[] = [];
-    const { clusterId, brokerName } = resolveConfig({ flags: { dataDir: '/data' } });
-    const older = new PeerLinks({
-      clusterId,
-      brokerName,
-      secret: '',
-      host: 'memory',
-      port: member(2).port + 1,
-      peers: [],
-      clock,
-      random: seededRandom(2),
-      net,
-      identity: () => ({ replicaId: 2, incarnation, formedWith: { 1: 'i1', 2: 'i2' } }),
-      met: ({ epoch }) => epochs.push(epoch) > 0,
-      onEvent: () => undefined,
-    });
-    await older.start();
-    await side(1).links.start();
-    await clock.run(2_000);
-    expect(epochs).toEqual(expected);
-  },
-);
