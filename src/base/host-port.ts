@@ -12,7 +12,11 @@ export function hostOf(address: string): string {
   return colon < 0 ? address : address.slice(0, colon).replace(/^\[(.*)\]$/, '$1');
 }
 
-/** Whether only this machine reaches the host. */
+/**
+ * Whether only this machine reaches the host: `localhost`, 127.0.0.0/8 or `::1`, in any spelling that a URL allows.
+ * Other names are not resolved, because their addresses can change.
+ */
 export function isLoopback(host: string): boolean {
-  return host === 'localhost' || host === '::1' || /^127\.\d+\.\d+\.\d+$/.test(host);
+  const normalized = URL.parse(`http://${hostPort(host, 80)}`)?.hostname ?? '';
+  return /^(localhost|\[::1\]|127(\.\d+){3})$/.test(normalized);
 }

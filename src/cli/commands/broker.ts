@@ -4,6 +4,7 @@ import { parseConfigFile } from '../../config/file.ts';
 import { CONFIG_KEYS, ConfigError, type Configuration, defaultOf, flagOf, rangeOf, settingOf } from '../../config.ts';
 import { readBoundedFile } from '../../io/node/bounded-file.ts';
 import { localConfiguration, type NamedConfigFile } from '../../server/process/configuration.ts';
+import { refuseUnchosenAccess } from '../../server/process/exposure.ts';
 import { CommandError, type Context, Exit } from '../context.ts';
 import { typedPath } from '../input/typed-path.ts';
 import { note } from '../output/output.ts';
@@ -35,6 +36,8 @@ export function register(program: Command, context: Context): void {
 
 async function run(context: Context, flags: BrokerFlags): Promise<void> {
   const { config, settings, warnings } = configuration(context, flags);
+  withProblemsListed(() => refuseUnchosenAccess({ config, settings, warnings }));
+
   const { FORMER_PROCESS_MS } = await import('../../io/node/directory-lock.ts');
   const { nodeIo } = await import('../../io/node/io.ts');
   const { endProcess } = await import('../../io/node/line-output.ts');
@@ -86,11 +89,16 @@ export function withExitCode(error: unknown): unknown {
 export function configuration(context: Context, flags: BrokerFlags): Configuration {
   const { config: path, stopWithStdin: _, json: __, ...given } = flags;
   const file = path === undefined ? null : readConfigFile(path);
+  return withProblemsListed(() => localConfiguration({ flags: given, env: context.env }, file));
+}
+
+/** @throws CommandError (usage) in place of a ConfigError */
+function withProblemsListed<T>(check: () => T): T {
   try {
-    return localConfiguration({ flags: given, env: context.env }, file);
+    return check();
   } catch (error) {
     if (error instanceof ConfigError)
-      throw new CommandError(Exit.usage, `the configuration has errors:\n  ${error.problems.join('\n  ')}`);
+      throw new CommandError(Exit.usage, `the configuration has errors:\n${error.message.replace(/^/gm, '  ')}`);
     throw error;
   }
 }

@@ -13,6 +13,7 @@ import { KEEP_OUT_OF_BUNDLES, programFile } from '../../io/node/programs.ts';
 import { LOCK_NAME } from '../../log/metadata/meta.ts';
 import { ownEndpoint } from '../endpoints/own-cluster.ts';
 import { localConfiguration } from './configuration.ts';
+import { refuseUnchosenAccess } from './exposure.ts';
 import { explainStart } from './start-failure.ts';
 
 const WORKER = programFile('broker');
@@ -64,6 +65,7 @@ export async function startBroker(settings: BrokerSettings = {}): Promise<Runnin
   if (typeof settings !== 'object' || settings === null || Array.isArray(settings))
     throw new ConfigError(["startBroker() takes an object of settings, like { dataDir: './data/broker' }"]);
   const configuration = localConfiguration({ options: settings, env: process.env });
+  refuseUnchosenAccess(configuration);
   if (configuration.config.standbyOf !== '')
     throw new ConfigError([
       'standbyOf: a site must be able to stop serving and start again, so run its replicas with `ledgermq broker`',

@@ -81,6 +81,14 @@ describe('command line', () => {
     expect(ran.stderr).not.toBe('');
   });
 
+  test('a broker off loopback shows the choices, before it opens its directory or a port', async () => {
+    const { exit, stderr } = await cli(['broker', '--host', '::', '--data-dir', '/dev/null/data']);
+    expect(exit).toBe(2);
+    expect(stderr).toContain('\n  --host: other machines may reach ::, but clientAccess is not set. Choose one:\n');
+    expect(stderr).toMatch(/^ {4}LEDGERMQ_CLIENT_ACCESS=enforce .*\n {4}LEDGERMQ_CLIENT_ACCESS=open /m);
+    expect(stderr).toMatch(/^ {4}LEDGERMQ_PEER_SECRET=.*\n {4}LEDGERMQ_PEER_SECRET_ALSO=/m);
+  });
+
   test('a wrong configuration names every problem', async () => {
     const dir = mkdtempSync(join(tmpdir(), 'ledgermq-config-'));
     try {

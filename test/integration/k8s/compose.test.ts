@@ -2,11 +2,12 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
-import { resolveConfig } from '../../../src/config.ts';
+import { readConfig, resolveConfig } from '../../../src/config.ts';
 import { InnerNet } from '../../../src/gateway/inner-net.ts';
 import { LedgerClient } from '../../../src/index.ts';
 import { nodeIo } from '../../../src/io/node/io.ts';
 import { innerAddressesOf } from '../../../src/server/endpoints/own-cluster.ts';
+import { refuseUnchosenAccess } from '../../../src/server/process/exposure.ts';
 import { startTestBroker } from '../../../src/testing.ts';
 import { DOCKERFILE, parseDockerfile } from '../../external/k8s/dockerfile.ts';
 import { ROOT } from '../../external/k8s/tools.ts';
@@ -33,7 +34,7 @@ describe('compose.yaml', () => {
   /** `${NAME-default}` as Compose reads it when NAME is not set. */
   const environmentOf = ({ environment }: Service): Record<string, string> =>
     Object.fromEntries(
-      Object.entries(environment).map(([name, value]) => [name, String(value).replace(/^\$\{\w+-(.*)\}$/, '$1')]),
+      Object.entries(environment).map(([name, value]) => [name, String(value).replace(/^\$\{\w+:?-(.*)\}$/, '$1')]),
     );
 
   test('starts a group of three replicas that find each other', () => {
@@ -45,6 +46,13 @@ describe('compose.yaml', () => {
     expect(new Set(configs.map(({ config }) => `${config.clusterId} ${config.brokerName}`)).size).toBe(1);
     const own = configs.map(({ name, config }) => ({ replicaId: config.replicaId, host: name, port: config.port }));
     for (const { config } of configs) expect(config.replicas).toEqual(own);
+  });
+
+  test.each(services)('%s starts without logins, and so publishes its ports on loopback only', (_, service) => {
+    const configuration = readConfig({ env: environmentOf(service) });
+    expect(() => refuseUnchosenAccess(configuration)).not.toThrow();
+    expect(configuration.config.clientAccess).toBe('open');
+    expect(service.ports.filter((port) => !port.startsWith('127.0.0.1:'))).toEqual([]);
   });
 
   test('builds no tag twice, and creates the topic of a first job', () => {

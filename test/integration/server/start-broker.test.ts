@@ -143,6 +143,13 @@ describe('a broker inside an application', { timeout: TIMEOUT_MS }, () => {
     await expect(startBroker('./data' as BrokerSettings)).rejects.toThrow('takes an object of settings');
   });
 
+  test('refuses a host off loopback without a choice, before it opens its directory or a port', async () => {
+    await expect(startBroker({ host: '::', dataDir: '/dev/null/data' })).rejects.toMatchObject({
+      name: 'ConfigError',
+      problems: [expect.stringContaining('clientAccess is not set'), expect.stringContaining('LEDGERMQ_PEER_SECRET=')],
+    });
+  });
+
   test('explains a refused start, after which the directory is free', async () => {
     const settings = await freeSettings();
     const file = join(tempDisk().directory, 'file');

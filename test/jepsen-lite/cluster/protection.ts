@@ -34,7 +34,7 @@ const peerSecret = (): Environment => ({ LEDGERMQ_PEER_SECRET: randomBytes(16).t
 /** Brokers that admit everyone, without TLS. */
 export const unprotected = (): Protection => ({
   scheme: 'ws',
-  brokers: peerSecret(),
+  brokers: { ...peerSecret(), LEDGERMQ_CLIENT_ACCESS: 'open' },
   clients: {},
   operator: {},
   adminToken: undefined,
