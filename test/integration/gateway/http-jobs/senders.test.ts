@@ -159,6 +159,23 @@ test.each([
 });
 
 test.each([
+  ['text/plain', '00'],
+  ['text/plain', 'fc'],
+  ['text/plain; charset=US-ASCII', 'fc'],
+  ['text/plain; charset=unheard-of', '21'],
+])('an error in %s that ends with the byte %s fails its job', async (type, hex) => {
+  const { msgId } = (await http('POST garbled/jobs', { body: '1' })).json;
+  const [{ receipt }] = (await http('POST garbled/take', { headers: { prefer: 'wait=60' } })).json.jobs;
+  const body = Buffer.concat([Buffer.from('bad input: '), Buffer.from(hex, 'hex')]);
+  const headers = { 'content-type': type };
+
+  expect(await http(`POST garbled/attempts/${receipt}/fail?retry=false`, { body, headers })).toMatchObject({
+    status: 204,
+  });
+  expect(await client.jobs('garbled').state(msgId)).toMatchObject({ reason: expect.stringContaining('bad input: ') });
+});
+
+test.each([
   ['application/json', IN_WINDOWS_1252.toString('hex'), 'not UTF-8'],
   ['text/plain', '4dfc', 'not UTF-8'],
   ['application/xml; charset=utf-8', '4dfc', 'not UTF-8'],
