@@ -2,7 +2,7 @@
 const EARLIEST_INSTANT_MS = Date.UTC(1974, 0, 1);
 
 /**
- * The one check for each point in time that a user gives. Nobody means the years 1970 to 1973: such a number is in
+ * The one check for each point in time that a user gives. A number that falls in the years 1970 to 1973 is in
  * seconds, or is a duration. 0 passes, so a caller for which it does not mean "from the beginning" must refuse it.
  * @returns null, or what is wrong and what to do, to follow the name and the value in an error
  */
