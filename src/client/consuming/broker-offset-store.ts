@@ -2,6 +2,7 @@ import { ERRORS } from '../../protocol/errors.ts';
 import { itemError } from '../../protocol/item-errors.ts';
 import { Op } from '../../protocol/operations.ts';
 import type { ClientCore } from '../client-core.ts';
+import { fetchOffsets } from './fetch-offsets.ts';
 import type { OffsetOwner, OffsetStore, StoredOffset, StoredQueue } from './offset-store.ts';
 
 /** Each member stores its offsets under a consumer group of its own, which has no members. */
@@ -24,9 +25,8 @@ export class BrokerOffsetStore implements OffsetStore {
     const found = new Map<StoredQueue, number>();
     for (const brokerName of brokersOf(queues)) {
       const mine = queues.filter((queue) => queue.brokerName === brokerName);
-      const asked = mine.map(({ topic, queueId }) => ({ topic, queueId }));
-      const { body } = await this.#core.askLeader(brokerName, Op.offsetFetch, { group, queues: asked });
-      mine.forEach((queue, i) => void found.set(queue, body.offsets[i] ?? -1));
+      const offsets = await fetchOffsets(this.#core, brokerName, group, mine);
+      mine.forEach((queue, i) => void found.set(queue, offsets[i] ?? -1));
     }
     return queues.map((queue) => found.get(queue) ?? -1);
   }

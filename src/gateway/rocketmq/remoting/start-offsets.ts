@@ -5,6 +5,7 @@
  * later, and its lag counts them so. A new group that begins at the end therefore commits its start in all queues at
  * once. Clients would take seconds for that, in which a second member would take the remaining queues for added ones.
  */
+import { fetchOffsets } from '../../../client/consuming/fetch-offsets.ts';
 import type { MessageQueue } from '../../../client/message-queue.ts';
 import { isRetryTopic } from '../../../protocol/names.ts';
 import { Op, type ResponseBody } from '../../../protocol/operations.ts';
@@ -88,14 +89,14 @@ async function commitStarts(cluster: GatewayCluster, group: string, parts: reado
 }
 
 /** @returns −1 for a queue without an offset */
-export async function committedOffsets(
+export function committedOffsets(
   { core }: GatewayCluster,
   group: string,
   { topic, brokerName }: Omit<MessageQueue, 'queueId'>,
   queueIds: readonly number[],
 ): Promise<readonly number[]> {
   const queues = queueIds.map((queueId) => ({ topic, queueId }));
-  return (await core.askLeader(brokerName, Op.offsetFetch, { group, queues }, REQUEST_TIMEOUT_MS)).body.offsets;
+  return fetchOffsets(core, brokerName, group, queues, REQUEST_TIMEOUT_MS);
 }
 
 export async function queueRange(
