@@ -143,7 +143,7 @@ export class Connections {
   }
 }
 
-/** Most clusters have the default name. Brokers of earlier releases can be told apart only by it. */
+/** Most clusters have the default name. */
 function areOfOneCluster(a: Greeting, b: Greeting): boolean {
   if (a.clusterId !== b.clusterId) return false;
   return (

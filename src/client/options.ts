@@ -409,7 +409,7 @@ export interface ConsumerOptions<T extends TypedTopic = never> extends CommonCon
   readonly consumeFromWhere?: ConsumeFromWhere;
   /**
    * `clustering` (default): each message goes to one member of the group. `broadcasting`: each message goes to every
-   * member; this needs brokers of feature level 3. All members must use the same model, otherwise they are rejected
+   * member. All members must use the same model, otherwise they are rejected
    * with GROUP_MODE_CONFLICT.
    */
   readonly messageModel?: MessageModel;
@@ -429,7 +429,7 @@ export interface ConsumerOptions<T extends TypedTopic = never> extends CommonCon
    */
   readonly persistConsumerOffsetIntervalMs?: number;
   /**
-   * How queues are assigned to the members of the group. Default `sticky`; the others need brokers of feature level 3.
+   * How queues are assigned to the members of the group. Default `sticky`.
    * All members must use the same strategy, otherwise they are rejected with GROUP_MODE_CONFLICT. `machineRoomNearby`
    * uses the option `zone` of the client.
    */

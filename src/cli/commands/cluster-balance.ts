@@ -62,10 +62,7 @@ async function balance(context: Context, flags: ClientFlags): Promise<void> {
   write(context, `leaders: ${hosts.map((host) => `${host} ${leaders[host]}`).join(', ')}\n`);
 }
 
-/**
- * Builds the input of planMoves() from the replicas' statuses. Older releases do not report a machine: their endpoint's
- * host is used.
- */
+/** Builds the input of planMoves() from the replicas' statuses. */
 function viewOf(views: readonly ReplicaView[]): { hosts: string[]; groups: LedGroup[] } {
   const hostOf = ({ endpoint, status }: ReplicaView): string => status?.machine ?? new URL(endpoint).hostname;
   const live = views.filter(({ status }) => status !== null);

@@ -11,7 +11,7 @@ interface VerifyFlags extends ClientFlags {
 }
 
 const UNCOMPARED =
-  'the states were not compared, because messages are being written and a replica has just started or runs an earlier release; try again in a minute, or after the upgrade';
+  'the states were not compared, because messages are being written and a replica has just started; try again in a minute';
 
 export function register(program: Command, context: Context): void {
   withClientFlags(

@@ -16,7 +16,7 @@ export interface ReportedGroup {
  */
 export function reportGroups(context: Context, { record, groups, unversioned = [] }: TopicOutcome): ReportedGroup[] {
   if (unversioned.length > 0) {
-    const cause = 'they are older than 0.6.0, choose their queues, send one-way or commit late';
+    const cause = 'they choose their queues, send one-way or commit late';
     note(
       context,
       `warning: the keys of these producers of ${record.topic} may have lost their order, because ${cause}: ${unversioned.join('; ')}`,

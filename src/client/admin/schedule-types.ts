@@ -15,8 +15,7 @@ export interface ScheduledMessage
   /** A group of workers, which then store each result as for a job with `keepResult`. */
   readonly keepResultIn?: string;
   /**
-   * With `keepResultIn`: that group stores only how each job has ended, as with `keepResult: 'state'`. Needs feature
-   * level 12.
+   * With `keepResultIn`: that group stores only how each job has ended, as with `keepResult: 'state'`.
    */
   readonly stateOnly?: boolean;
 }

@@ -235,7 +235,7 @@ export class Fetcher {
       epoch: queue.epoch,
       ...pullFilter(queue.filter),
       ...(fetch.atFollower ? { suggested: true } : {}),
-      ...(link.hello?.series === true ? { series: true } : {}),
+      series: true,
     };
 
     const timeoutMs = fetch.atFollower ? FOLLOWER_TIMEOUT_MS : settings.pullWaitMs + ANSWER_GRACE_MS;

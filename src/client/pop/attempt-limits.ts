@@ -27,6 +27,6 @@ export function popLimitsOf(
 ): Pick<PopRequest, 'maxAttempts' | 'maxDeaths'> {
   const highest = Math.max(...chosen.map((each) => each ?? DEFAULT_ATTEMPTS));
   if (!chosen.includes(undefined)) return { maxAttempts: highest };
-  // Older brokers know only `maxAttempts`.
+  // Brokers of 0.7.0 know only `maxAttempts`.
   return { maxAttempts: isOrdered ? MAX_POP_ATTEMPTS : highest, maxDeaths: highest };
 }

@@ -49,8 +49,7 @@ export function groupRows(
   { queues, streams, failed }: JobQueues,
 ): GroupRow[] {
   const isComplete = value.failed.length === 0;
-  // A leader that has only just begun is no reason to judge a queue by its oldest job. An older release or too many
-  // queues are.
+  // A leader that has only just begun is no reason to judge a queue by its oldest job. Too many queues are.
   const willBeJudged =
     failed.length === 0 && [...queues.values()].reduce((sum, { topics }) => sum + topics.length, 0) <= MAX_WATCHED;
   return [...value.groups.values()].map((state) => {

@@ -228,7 +228,7 @@ export interface Actions {
       readonly ownGroupOnly?: boolean;
       /**
        * Retries the letters as `ledgermq dlq retry` does: once, for their own group, and with their keys. Not with
-       * `changes`. A broker group below feature level 10 replays them for their own group instead. Default: false.
+       * `changes`. Default: false.
        */
       readonly retry?: boolean;
     };

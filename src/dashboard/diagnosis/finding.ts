@@ -7,7 +7,7 @@ export interface Finding extends Omit<Problem, 'forMs'> {
   readonly seenAtMs?: number;
 }
 
-/** The longest age that the brokers have reported, as a field to spread. Brokers before 0.7.0 report fewer ages. */
+/** The longest age that the brokers have reported, as a field to spread. */
 export function longestOf(rows: readonly { readonly forMs?: number | undefined }[]): { readonly forMs?: number } {
   const ages = rows.flatMap(({ forMs }) => forMs ?? []);
   return ages.length === 0 ? {} : { forMs: Math.max(...ages) };

@@ -2,7 +2,7 @@ import type { PeerSecrets } from '../../config/peer-secrets.ts';
 import type { Clock, Timer } from '../../io/clock.ts';
 import type { FrameConnection, Net } from '../../io/net.ts';
 import type { Scheduler } from '../../io/scheduler.ts';
-import { ERRORS, errorCodeOf, LedgerError } from '../../protocol/errors.ts';
+import { ERRORS, LedgerError } from '../../protocol/errors.ts';
 import { type BrokerFrame, decodeBrokerFrame, encodePush, encodeRequest } from '../../protocol/frame.ts';
 import { Op, PushKind, type ResponseBody } from '../../protocol/operations.ts';
 import { type Origin, vouch } from './origin.ts';
@@ -103,12 +103,7 @@ export class Relay {
 
   #onHandshake(answer: BrokerFrame): void {
     if (answer.kind === 'push' && answer.push.kind === PushKind.goAway) {
-      const { error, detail } = answer.push.body;
-      // Earlier releases accept only a hello as the first frame.
-      this.#fail(
-        'refused',
-        errorCodeOf(error) === 'BAD_REQUEST' ? 'it is of a release without relays: upgrade it' : detail,
-      );
+      this.#fail('refused', answer.push.body.detail);
     } else if (answer.kind !== 'response')
       throw new LedgerError('BAD_REQUEST', 'the replica did not answer the handshake of the relay');
     else if (answer.requestId === Step.nonce) {

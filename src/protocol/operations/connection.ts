@@ -9,7 +9,7 @@ export const MAX_KNOWN_BROKERS = 64;
 /** Maximum number of DNS names of a relayed client's certificate. */
 const MAX_RELAYED_NAMES = 100;
 
-/** Missing at brokers of earlier releases. */
+/** Optional, so that a client can read the hello of any release, and say that it is too old. */
 const timeFields = {
   /** The present log time of the broker group, by which clients judge the expiry of messages. */
   logTimeMs: optional(u53),
@@ -63,10 +63,11 @@ export const hello = operation(2, {
     maxCodec: optional(u16),
     /** Clients create a missing topic when they first send to it. */
     autoCreateTopics: optional(bool),
-    /** The broker knows `series` in pulls. */
+    /** Always true. Clients of 0.7.0 need them to use `series` in pulls, and `routeVersion` in sends. */
     series: optional(bool),
-    /** The broker knows `routeVersion` in sends. */
     routeVersions: optional(bool),
+    /** The broker serves nobody below feature level 13. Missing: the client must check that (src/client/level-check.ts). */
+    enforcesLevel: optional(bool),
     /**
      * The broker's part of the login. Missing although the client sent `auth`: the broker is of a release without
      * users.
@@ -102,7 +103,7 @@ export const authenticate = operation(6, {
   request: map({ data: loginText }),
   response: map({
     data: loginText,
-    /** Only for a login with `origin`: the scope of its address, see scopeOf(). Older brokers have no scopes. */
+    /** Only for a login with `origin`: the scope of its address, see scopeOf(). */
     scope: optional(name),
   }),
 });

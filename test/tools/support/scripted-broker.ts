@@ -212,7 +212,15 @@ export class ScriptedGroup {
         sendWindowBytes: this.sendWindowBytes,
       };
       const codec = this.maxCodec === undefined ? {} : { maxCodec: this.maxCodec };
-      const hello = { version: 1, clusterId: 'c', brokerName: 'g', replicaId, ...limits, ...codec };
+      const hello = {
+        version: 1,
+        clusterId: 'c',
+        brokerName: 'g',
+        replicaId,
+        enforcesLevel: true,
+        ...limits,
+        ...codec,
+      };
       connection.send(encodeResponse(Op.hello, requestId, hello));
       return;
     }

@@ -80,6 +80,7 @@ export async function fakeBrokers(script: Script, leader = 2, keys?: TlsKeys): P
         maxFrameBytes: 1e7,
         maxBatchBytes: 1e6,
         sendWindowBytes: 1e7,
+        enforcesLevel: true,
       };
     }
     if (request.op === Op.ping) return {};

@@ -16,6 +16,7 @@ const GREETING = {
   maxFrameBytes: 1e7,
   maxBatchBytes: 1e6,
   sendWindowBytes: 1e7,
+  enforcesLevel: true,
 };
 const KEEP_ALIVE_MS = 100;
 

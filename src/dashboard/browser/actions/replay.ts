@@ -155,10 +155,7 @@ function Receivers({
     ...each,
     groups: each.groups?.filter((name) => name === (onlyGroup ?? name)) ?? null,
   }));
-  const others =
-    onlyGroup === null
-      ? 'Every group that reads a topic gets them'
-      : 'Other groups skip them, unless they use LedgerMQ before 0.3.0';
+  const others = onlyGroup === null ? 'Every group that reads a topic gets them' : 'Other groups skip them';
   return h(
     'div',
     { class: 'stack' },

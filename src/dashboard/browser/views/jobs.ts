@@ -7,9 +7,8 @@ import { formatAtLeast, formatCount, shellWord } from '../../texts/format.ts';
 import { JobButtons, type JobList, RunAllButton } from '../actions/jobs.ts';
 import { RemoveAllButton } from '../actions/remove-jobs.ts';
 import { addressOf, given, type PageAddress } from '../address.ts';
-import type { RequestError } from '../connection.ts';
 import { Failed } from '../dialog.ts';
-import { Empty, emptyTitle, Link, Name, Panel, Tiles } from '../elements.ts';
+import { Empty, emptyTitle, Link, Name, Panel } from '../elements.ts';
 import { useFeed } from '../feed.ts';
 import { type Column, Filter, Table } from '../list.ts';
 import { changeQuery } from '../navigation.ts';
@@ -63,8 +62,7 @@ export function Jobs({ answer: page, place, refresh: refreshPage, notify }: View
     if (answer?.rows.length === 0 && answer.next !== null && answer.state !== 'deadLetter')
       changeQuery({ cursor: answer.next });
   }, [answer]);
-  if (answer === null)
-    return error === null ? h('p', { class: 'pad secondary' }, 'Loading …') : h(Unlisted, { ...page, error });
+  if (answer === null) return h('div', { class: 'pad secondary' }, error === null ? 'Loading …' : h(Failed, { error }));
   const refresh = (): void => {
     feed.refresh();
     refreshPage();
@@ -111,25 +109,6 @@ function DeadJobs({ list, place, topic }: ListProps & { readonly topic: string |
   return h(DeadLetterList, { key: topic, answer, place, refresh, notify, group, topic });
 }
 
-/** Brokers of an earlier release have no lists, but count the jobs of all topics of a group. */
-function Unlisted({
-  pop,
-  deadLetters,
-  error,
-}: Pick<GroupPage, 'pop' | 'deadLetters'> & { readonly error: RequestError }): JSX.Element {
-  const counts =
-    pop &&
-    (['waiting', 'inProgress', 'retrying'] as const).map(
-      (state) => [TABS[state].title, formatCount(pop[state])] as const,
-    );
-  return h(
-    'div',
-    { class: 'pad stack' },
-    counts && h(Tiles, { tiles: [...counts, [TABS.deadLetter.title, formatCount(deadLetters)]] }),
-    h(Failed, { error }),
-  );
-}
-
 /** Chooses the topic of `Jobs`, if the group has several. */
 export function TopicChoice({ answer, place }: Pick<ViewProps<'group'>, 'answer' | 'place'>): JSX.Element {
   const topic = shownTopic(answer, place);
@@ -154,8 +133,7 @@ export function DelayedMessages({
 }): JSX.Element | null {
   const query = { topic, cursor: place.query['delayedCursor'] };
   const { answer, error } = useFeed({ page: 'jobs', subject: topic, query, everyMs: 6 * REFRESH_MS }, place);
-  // Brokers of an earlier release have no such list.
-  if (answer === null) return error === null || error.code === 'FEATURE_LEVEL' ? null : h(Failed, { error });
+  if (answer === null) return error === null ? null : h(Failed, { error });
   if (answer.rows.length === 0 && answer.next === null && query.cursor === undefined) return null;
   const title = 'Delayed messages';
   return h(

@@ -22,7 +22,7 @@ export function numberOf(id: string): number {
 /** @param isBroken the consumer's connection broke, so it may have missed its last answers */
 export function reportConsumer({ client, cluster: { core } }: ClientCall, group: string, isBroken: boolean): void {
   const request = { group, consumer: numberOf(client.clientId), isBroken };
-  // Brokers of earlier releases do not know this request. After other errors, the next heartbeat follows.
+  // After an error, the next heartbeat follows.
   for (const { brokerName } of core.router.brokers)
     core.askLeader(brokerName, Op.popHeartbeat, request, TIMEOUT_MS).catch(() => undefined);
 }
