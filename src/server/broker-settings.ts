@@ -25,7 +25,7 @@ export function brokerSettings(
     settings: {
       retentionMs: config.retentionHours * MS_PER_HOUR,
       retentionBytes: config.retentionBytes,
-      ...(config.backlogPolicy !== 'auto' && { backlogPolicy: POLICY_SETTINGS.indexOf(config.backlogPolicy) }),
+      backlogPolicy: POLICY_SETTINGS.indexOf(config.backlogPolicy),
       deadLetterMs: config.deadLetterHours * MS_PER_HOUR,
       groupIdleMs: config.groupIdleHours === -1 ? SETTINGS.groupIdleMs.initial : config.groupIdleHours * MS_PER_HOUR,
       groupIdleIsSet: Number(config.groupIdleHours !== -1),

@@ -411,7 +411,7 @@ export class BrokerGroup {
     const small = prng.chance(0.3);
     return {
       ...(prng.chance(0.25) && YOUNG_LOG),
-      backlogPolicy: prng.pick(['auto', 'auto', 'keep', 'drop'] as const),
+      backlogPolicy: prng.pick(['keep', 'keep', 'keep', 'drop'] as const),
       ...(small
         ? { segmentBytes: prng.pick([320, 512]) * KIB, retentionBytes: prng.pick([0, 512 * KIB, MIB, 4 * MIB]) }
         : {}),

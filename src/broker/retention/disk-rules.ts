@@ -1,5 +1,7 @@
+/** How the use of a group's disks is judged: volumes count without their reserve, and the majority decides. */
+
 import type { DiskSpace } from '../../io/disk.ts';
-import { DISK_THRESHOLDS, majorityIsFull, RESERVE_LEFT, usablePart, usedPercent } from './disk-thresholds.ts';
+import { DISK_THRESHOLDS, RESERVE_LEFT, usablePart, usedPercent } from './disk-thresholds.ts';
 
 export interface Volume extends DiskSpace {
   /**
@@ -25,48 +27,22 @@ export interface SendFacts {
   readonly canTrim: boolean;
   /** Space that the copies ahead may take beyond what they replace. Infinity: retention has no plan to free space. */
   readonly growthBytes: number;
-  /** The files of the last trim still exist. */
-  readonly isFreeing: boolean;
 }
 
-/** How the use of the disks is judged. */
-export interface DiskRules {
-  /**
-   * The leader watches the reserve of all replicas. Otherwise each replica's log refuses messages at its own reserve.
-   */
-  readonly guardsReserve: boolean;
-  /** Space to free so that no disk is above `percent`. */
-  excessOfAny(volumes: Volumes, percent: number): number;
-  /** Space to free so that the disks which decide about unconsumed messages are not above `percent`. */
-  excessOfDeciding(volumes: Volumes, percent: number): number;
-  refusesSends(volumes: Volumes, facts: SendFacts): boolean;
+/** Space to free so that no disk is above `percent`. */
+export const excessOfAny = (volumes: Volumes, percent: number): number => excessBytes(usableOf(volumes), percent, 0);
+
+/** Space to free so that the disks which decide about unconsumed messages are not above `percent`. */
+export const excessOfDeciding = (volumes: Volumes, percent: number): number =>
+  excessBytes(usableOf(volumes), percent, Math.floor((volumes.voters - 1) / 2));
+
+export function mustRefuseSends(volumes: Volumes, { refusesNow, canTrim, growthBytes }: SendFacts): boolean {
+  const spareBytes = majorityFreeBytes(volumes) - volumes.reserveBytes - volumes.promisedBytes;
+  if (spareBytes < 0) return true;
+
+  const isAboveThreshold = canTrim && majorityUsedPercent(volumes) >= DISK_THRESHOLDS.refusing;
+  return isAboveThreshold && (refusesNow || spareBytes < growthBytes);
 }
-
-/** For a group with a backlog policy: volumes count without their reserve, and the majority decides. */
-export const MAJORITY_RULES: DiskRules = {
-  guardsReserve: true,
-  excessOfAny: (volumes, percent) => excessBytes(usableOf(volumes), percent, 0),
-  excessOfDeciding: (volumes, percent) => excessBytes(usableOf(volumes), percent, Math.floor((volumes.voters - 1) / 2)),
-  refusesSends(volumes, { refusesNow, canTrim, growthBytes }) {
-    const spareBytes = majorityFreeBytes(volumes) - volumes.reserveBytes - volumes.promisedBytes;
-    return (
-      spareBytes < 0 ||
-      (canTrim && majorityUsedPercent(volumes) >= DISK_THRESHOLDS.refusing && (refusesNow || spareBytes < growthBytes))
-    );
-  },
-};
-
-/**
- * For a group that an earlier release formed, until it gets a backlog policy: whole volumes count, and the fullest one
- * decides.
- */
-export const FULLEST_DISK_RULES: DiskRules = {
-  guardsReserve: false,
-  excessOfAny: ({ spaces }, percent) => excessBytes(spaces, percent, 0),
-  excessOfDeciding: ({ spaces }, percent) => excessBytes(spaces, percent, 0),
-  refusesSends: ({ spaces }, { refusesNow, canTrim, isFreeing }) =>
-    isFreeing ? refusesNow : canTrim && majorityIsFull(spaces),
-};
 
 /** Space that the copies of a step may take of so much free space. */
 export const stepRoomBytes = (freeBytes: number, reserveBytes: number): number =>

@@ -17,8 +17,6 @@ interface DropFlags extends ClientFlags {
   readonly clear?: string;
 }
 
-const NO_POLICY = 'drop, as before the upgrade';
-
 export function registerBacklog(retention: Command, context: Context): void {
   const sub = (name: string, text: string): Command => withClientFlags(retention.command(name).description(text));
   const meaning =
@@ -53,12 +51,12 @@ async function set(context: Context, policy: Choice, flags: PolicyFlags): Promis
 async function show(context: Context, flags: PolicyFlags): Promise<void> {
   using session = await AdminSession.open(context, flags);
   const { brokerGroups, failed } = await backlogPolicies(session.groups());
-  const rows = brokerGroups.flatMap(({ brokerName, general = null, policies }) => {
+  const rows = brokerGroups.flatMap(({ brokerName, general = 'drop', policies }) => {
     const own = new Map(policies.map(({ topic, policy }) => [topic, policy]));
     const topics = flags.topic === undefined ? new Set([ALL_TOPICS, ...own.keys()]) : [flags.topic];
     return [...topics].map((topic) => ({ topic, brokerName, policy: own.get(topic) ?? general }));
   });
-  const cells = rows.map(({ topic, brokerName, policy }) => [topic, brokerName, policy ?? NO_POLICY]);
+  const cells = rows.map(({ topic, brokerName, policy }) => [topic, brokerName, policy]);
   if (flags.json) writeJson(context, { policies: rows, failed: failedGroups(failed) });
   else write(context, formatTable(['topic', 'group', 'backlog'], cells));
   endWith(context, failed);

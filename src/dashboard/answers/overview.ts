@@ -5,7 +5,6 @@ import type { Trend } from '../api/common.ts';
 import type { BrokerGroupSummary, GroupToWatch, OverviewPage, Sends } from '../api/overview.ts';
 import {
   backlogFindings,
-  policyAdvice,
   policyFindings,
   trimFindings,
   unreadAdvice,
@@ -146,7 +145,6 @@ function adviceOf(
   return [
     ...crashAdvice(queues.values()).slice(0, MAX_LISTED),
     ...loginAdvice(diagnosis, causes, listed),
-    ...policyAdvice(diagnosis),
     ...resultAdvice(diagnosis),
     ...unreadAdvice(diagnosis.unread),
   ];

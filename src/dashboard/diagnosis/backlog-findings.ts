@@ -105,15 +105,6 @@ export function policyFindings(diagnosis: Diagnosed): Finding[] {
   ];
 }
 
-/** An upgraded broker group works as before, so this is advice and no problem. */
-export function policyAdvice(diagnosis: Diagnosed): string[] {
-  const names = statusesOf(diagnosis).flatMap(({ general, brokerName }) => (general === undefined ? [brokerName] : []));
-  if (names.length === 0) return [];
-  return [
-    `Retention at ${names.sort().join(', ')} deletes messages that consumer groups have not finished, as before the upgrade. To keep them, run \`ledgermq retention backlog keep\`.`,
-  ];
-}
-
 const unreadRemedy = (topic: string): string =>
   `Start a consumer, or keep them for workers with \`ledgermq topic create ${topic} --workers\`. If no group needs them, run \`ledgermq retention backlog drop --topic ${topic}\`.`;
 

@@ -5,7 +5,7 @@ import { isDlqTopic } from '../../../src/protocol/names.ts';
 import { SHORT_LOG, YOUNG_LOG } from '../workloads/workload.ts';
 import { type Canary, patch } from './canary.ts';
 
-const KEEPING = { ...YOUNG_LOG, retentionBytes: 0, backlogPolicy: 'auto' } as const;
+const KEEPING = { ...YOUNG_LOG, retentionBytes: 0, backlogPolicy: 'keep' } as const;
 
 /** Hides backlogs from the leader's plans and from apply alike. */
 function overlooking(isHidden: (backlog: Backlog) => boolean): () => void {

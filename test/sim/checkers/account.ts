@@ -105,8 +105,7 @@ export class AccountChecker {
       else dropped++;
     }
     if (dropped > 0 && topic.internal) this.#unsure.add(group);
-    // An upgraded broker group has no policy.
-    const keeps = config.backlogPolicy !== 'drop' && state.backlogPolicies.general !== null;
+    const keeps = config.backlogPolicy === 'keep';
     if (!keeps && isDlqTopic(topic.name)) return;
     const record = state.drops.of(group)?.get(topic.name);
     const counted = (record?.messages ?? 0) - reported;

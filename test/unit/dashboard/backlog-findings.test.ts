@@ -2,7 +2,6 @@ import { expect, test } from 'vitest';
 import type { QueueLag } from '../../../src/client/admin/backlog.ts';
 import {
   backlogFindings,
-  policyAdvice,
   policyFindings,
   trimFindings,
   unreadAdvice,
@@ -25,12 +24,8 @@ function diagnosed(...statuses: Partial<BacklogStatus>[]): Pick<ClusterDiagnosis
   };
 }
 
-test('an upgraded cluster gets advice, and a mixture is a problem', () => {
-  expect([policyAdvice(diagnosed({}, {})), policyFindings(diagnosed({}, {}))]).toEqual([
-    [expect.stringContaining('backlog keep')],
-    [],
-  ]);
-  expect(policyAdvice(diagnosed({ general: 'drop' }))).toEqual([]);
+test('a mixture of policies is a problem', () => {
+  expect(policyFindings(diagnosed({ general: 'drop' }, {}))).toEqual([]);
   expect(policyFindings(diagnosed({ general: 'keep' }, {}))).toMatchObject([
     { kind: 'backlogPolicyMixed', object: 'b' },
   ]);

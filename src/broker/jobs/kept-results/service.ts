@@ -82,8 +82,8 @@ export class ResultPacker implements Deadline, Lifecycle {
   }
 
   get #hasRoom(): boolean {
-    const { isFull, refusesSends, usedPercent } = this.#parts.disks;
-    return !isFull && !refusesSends && usedPercent < DISK_THRESHOLDS.packing;
+    const { refusesSends, usedPercent } = this.#parts.disks;
+    return !refusesSends && usedPercent < DISK_THRESHOLDS.packing;
   }
 
   afterApply(): void {

@@ -1,9 +1,11 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import {
-  MAJORITY_RULES,
+  excessOfAny,
+  excessOfDeciding,
   majorityFreeBytes,
   majorityUsedPercent,
+  mustRefuseSends,
   stepRoomBytes,
   type Volumes,
 } from '../../../../src/broker/retention/disk-rules.ts';
@@ -45,9 +47,9 @@ test('no stage of filling disks begins before an earlier one', () => {
     fc.property(volumes, fc.constantFrom(0, 2 ** 26, Number.POSITIVE_INFINITY), (given, growthBytes) => {
       const freeBytes = majorityFreeBytes(given);
       const stages = [
-        MAJORITY_RULES.excessOfAny(given, DISK_THRESHOLDS.cleaning) > 0,
-        MAJORITY_RULES.excessOfDeciding(given, DISK_THRESHOLDS.forced) > 0,
-        MAJORITY_RULES.refusesSends(given, { refusesNow: false, canTrim: true, growthBytes, isFreeing: false }),
+        excessOfAny(given, DISK_THRESHOLDS.cleaning) > 0,
+        excessOfDeciding(given, DISK_THRESHOLDS.forced) > 0,
+        mustRefuseSends(given, { refusesNow: false, canTrim: true, growthBytes }),
         ...Object.values(RESERVE_LEFT).map((share) => freeBytes < share * given.reserveBytes),
       ];
       expect(stages).toEqual(stages.toSorted((a, b) => Number(b) - Number(a)));
@@ -64,8 +66,8 @@ test('every allowed volume has a whole span to delete before sends can be refuse
       const promisedBytes = spanBytes - bytes;
       // The span, and the open segment with the space that is prepared ahead of it.
       const spaces = [{ totalBytes: size * bytes, freeBytes: size * bytes - spanBytes - bytes, grownBytes: 0 }];
-      const facts = { refusesNow: true, canTrim: true, growthBytes: 0, isFreeing: false };
-      expect(MAJORITY_RULES.refusesSends({ spaces, voters: 1, reserveBytes, promisedBytes }, facts)).toBe(false);
+      const facts = { refusesNow: true, canTrim: true, growthBytes: 0 };
+      expect(mustRefuseSends({ spaces, voters: 1, reserveBytes, promisedBytes }, facts)).toBe(false);
     }),
     RUNS,
   );
@@ -87,9 +89,7 @@ test('while sends are taken during steps, the last step through half a volume of
         const growthBytes = growthOf(totalBytes / 2 / (messageBytes + 400), totalBytes);
         const freeBytes = reserveBytes + promisedBytes + (totalBytes * free) / 500;
         const given = { spaces: [{ totalBytes, freeBytes, grownBytes: 0 }], voters: 1, reserveBytes, promisedBytes };
-        fc.pre(
-          !MAJORITY_RULES.refusesSends(given, { refusesNow: false, canTrim: true, growthBytes, isFreeing: false }),
-        );
+        fc.pre(!mustRefuseSends(given, { refusesNow: false, canTrim: true, growthBytes }));
         expect(stepRoomBytes(freeBytes - growthBytes, reserveBytes)).toBeGreaterThanOrEqual(promisedBytes);
       },
     ),
@@ -110,8 +110,8 @@ test('a burst that no plan has foreseen leaves room for all steps through half a
       const [totalBytes, reserveBytes] = [size * bytes, RESERVE_SEGMENTS * bytes];
       const freeBytes = reserveBytes + ((totalBytes - reserveBytes) * free) / 500;
       const given = { spaces: [{ totalBytes, freeBytes, grownBytes: 0 }], voters: 1, reserveBytes, promisedBytes: 0 };
-      const facts = { refusesNow: false, canTrim: true, growthBytes: Number.POSITIVE_INFINITY, isFreeing: false };
-      fc.pre(!MAJORITY_RULES.refusesSends(given, facts));
+      const facts = { refusesNow: false, canTrim: true, growthBytes: Number.POSITIVE_INFINITY };
+      fc.pre(!mustRefuseSends(given, facts));
       const growthBytes = growthOf(totalBytes / 2 / (messageBytes + 400), totalBytes);
       expect(stepRoomBytes(freeBytes - growthBytes, reserveBytes)).toBeGreaterThanOrEqual(span * bytes);
     }),
@@ -121,7 +121,5 @@ test('a burst that no plan has foreseen leaves room for all steps through half a
 
 test('a replica that is far behind does not make roomy disks delete messages', () => {
   const spaces = [0, 0, 4_000].map((grownBytes) => ({ totalBytes: 1_000, freeBytes: 800, grownBytes }));
-  expect(
-    MAJORITY_RULES.excessOfAny({ spaces, voters: 3, reserveBytes: 20, promisedBytes: 0 }, DISK_THRESHOLDS.cleaning),
-  ).toBe(0);
+  expect(excessOfAny({ spaces, voters: 3, reserveBytes: 20, promisedBytes: 0 }, DISK_THRESHOLDS.cleaning)).toBe(0);
 });

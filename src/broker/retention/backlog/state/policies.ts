@@ -8,8 +8,8 @@ import type { TopicState } from '../../../topics/state/topics.ts';
 import type { POLICY_COMMANDS } from '../../state/commands.ts';
 
 /**
- * Values of the setting `backlogPolicy`. null: the broker group was formed by an earlier release, and no policy was
- * chosen since.
+ * Values of the setting `backlogPolicy`. null: the broker group was formed below feature level 9, and no leader has
+ * written its configured policy to the log yet.
  */
 export const POLICY_SETTINGS = [null, 'keep', 'drop'] as const;
 
@@ -27,7 +27,7 @@ export class BacklogPolicies implements StateTable, CommandHandler<typeof POLICY
     this.#setting = setting;
   }
 
-  /** Policy of topics without their own. null: they drop, and the disks follow the rules of earlier releases. */
+  /** Policy of topics without their own. null: the trims in the log drop, and a leader proposes no further one. */
   get general(): BacklogPolicy | null {
     return this.#byTopic.get(ALL_TOPICS) ?? POLICY_SETTINGS[this.#setting()] ?? null;
   }

@@ -227,17 +227,6 @@ describe('dead letters', () => {
 });
 
 describe('drops', () => {
-  test('of an upgraded broker group are counted until it is switched', async () => {
-    const disks = withBacklog({ formedAt: FEATURE_LEVELS.v8 });
-    await disks.check(7);
-    expect([await disks.read(), disks.drops]).toEqual([[], ['g jobs 3 age']]);
-    await disks.ask(Op.backlogPolicySet, { topic: '*', policy: 'keep' });
-    disks.sendJobs(1);
-    disks.fill(2);
-    await disks.check(7);
-    expect([await disks.read(), disks.drops]).toEqual([[5], ['g jobs 3 age']]);
-  });
-
   test('by the policy of one topic leave other topics their backlog', async () => {
     const disks = withBacklog();
     disks.place('h', 1, 2);
