@@ -1,4 +1,5 @@
 # Three broker groups of three replicas, like overlays/prod: helm install ledgermq ./k8s -f k8s/values-production.yaml
+# Clients must log in, as by default. Do not write that here: it would lock an open release whose owner has not chosen it.
 groups: [a, b, c]
 storage:
   size: 500Gi

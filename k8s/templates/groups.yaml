@@ -8,8 +8,7 @@
 {{- $secure := $.Values.security.enabled }}
 {{- $scheme := ternary ", scheme: HTTPS" "" $secure }}
 ---
-# The settings with which the group was installed. Upgrades read the founders from it, and leave it as it is: pods of chart 0.2 take
-# their settings from here.
+# The settings with which the group was installed. Upgrades read the founders from it, and leave it as it is.
 apiVersion: v1
 kind: ConfigMap
 metadata:

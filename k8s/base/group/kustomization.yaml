@@ -14,3 +14,8 @@ configMapGenerator:
       - LEDGERMQ_DISCOVERY_ADDRESS=ledgermq-discovery:7460
       - 'LEDGERMQ_HOST=::'
       - LEDGERMQ_PORT=7460
+      - LEDGERMQ_CLIENT_ACCESS=enforce
+      - LEDGERMQ_ADMIN_PASSWORD_FILE=/run/secrets/ledgermq-admin/password
+      # For the command line in the pods, which the preStop hook uses, too.
+      - LEDGERMQ_USER=admin
+      - LEDGERMQ_PASSWORD_FILE=/run/secrets/ledgermq-admin/password

@@ -135,8 +135,12 @@ spec:
             - { name: data, mountPath: /data }
             # Compiled code, for a faster start.
             - { name: tmp, mountPath: /tmp }
+            # No subPath: files below one are not updated when the password changes.
+            - { name: admin, mountPath: /run/secrets/ledgermq-admin, readOnly: true }
       volumes:
         - { name: tmp, emptyDir: { sizeLimit: 64Mi } }
+        # The mode 0440 is for the group of the broker's user (fsGroup).
+        - { name: admin, secret: { secretName: ledgermq-admin, defaultMode: 288 } }
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:

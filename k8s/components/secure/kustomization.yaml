@@ -1,12 +1,11 @@
-# TLS on every port, logins and permissions, for all broker groups of an overlay. The secrets are made by hand or by cert-manager:
-# docs/operations/kubernetes.md#with-kustomize.
+# TLS on every port, a token for the metrics, and a signing key, for all broker groups of an overlay.
+# The secrets are made by hand or by cert-manager: docs/operations/kubernetes.md#with-kustomize.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 namespace: ledgermq
 configMapGenerator:
   - name: ledgermq-security
     literals:
-      - LEDGERMQ_CLIENT_ACCESS=enforce
       - LEDGERMQ_CLIENT_TLS=required
       - LEDGERMQ_PEER_TLS=required
       - LEDGERMQ_ADMIN_TLS=required
@@ -14,13 +13,10 @@ configMapGenerator:
       - LEDGERMQ_TLS_KEY_FILE=/run/secrets/ledgermq/tls.key
       # For the brokers, and for the command line in the pods.
       - LEDGERMQ_CA_FILE=/run/secrets/ledgermq/ca.crt
-      - LEDGERMQ_ADMIN_PASSWORD_FILE=/run/secrets/ledgermq/admin-password
       - LEDGERMQ_ADMIN_TOKEN_FILE=/run/secrets/ledgermq/metrics-token
       - LEDGERMQ_SIGNING_KEY_FILE=/run/secrets/ledgermq/signing-key
       # For the command line in the pods, which the preStop hook uses, too.
       - LEDGERMQ_ENDPOINT=wss://localhost:7460
-      - LEDGERMQ_USER=admin
-      - LEDGERMQ_PASSWORD_FILE=/run/secrets/ledgermq/admin-password
 patches:
   - path: statefulset.yaml
     target: { kind: StatefulSet }

@@ -18,6 +18,5 @@
       defaultMode: 0440
       sources:
         - secret: { name: ledgermq-tls }
-        - secret: { name: ledgermq-admin, items: [{ key: password, path: admin-password }] }
         - secret: { name: ledgermq-metrics, items: [{ key: token, path: metrics-token }] }
         - secret: { name: ledgermq-signing, items: [{ key: key, path: signing-key }] }

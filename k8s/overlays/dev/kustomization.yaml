@@ -1,4 +1,4 @@
-# For development: one small group of one replica, with a public secret. `kubectl apply -k k8s/overlays/dev`.
+# For development: one small group of one replica. Install it like `prod`: docs/operations/kubernetes.md#with-kustomize.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: ledgermq
@@ -12,9 +12,6 @@ configMapGenerator:
     literals:
       - LEDGERMQ_REPLICAS=1@ledgermq-a-0.ledgermq-a:7460
       - LEDGERMQ_SEGMENT_BYTES=64MiB
-secretGenerator:
-  - name: ledgermq-peers
-    literals: [secret=for-development-only]
 patches:
   # Development clusters (kind, minikube, k3s) usually have no CSI driver.
   - target: { kind: StatefulSet, name: ledgermq-a }

@@ -1,5 +1,5 @@
 # Three broker groups of three replicas; each group's replicas on different machines and spread over the zones.
-# For a further group, and for the peers' secret, see docs/operations/kubernetes.md#with-kustomize.
+# For a further group, and for the two secrets, see docs/operations/kubernetes.md#with-kustomize.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: ledgermq

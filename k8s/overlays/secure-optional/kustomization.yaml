@@ -1,14 +1,8 @@
-# Between `prod` and `secure`: clients with and without TLS and logins work. docs/operations/kubernetes.md#with-kustomize.
+# Between an open cluster and `secure`: clients need neither TLS nor a login. For a cluster with logins, use `tls-optional`.
+# docs/operations/kubernetes-operating.md#secure-it-with-kustomize
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
-namespace: ledgermq
 resources:
-  - ../secure
-configMapGenerator:
-  - name: ledgermq-security
-    behavior: merge
-    literals:
-      - LEDGERMQ_CLIENT_ACCESS=observe
-      - LEDGERMQ_CLIENT_TLS=optional
-      - LEDGERMQ_PEER_TLS=optional
-      - LEDGERMQ_ADMIN_TLS=optional
+  - ../tls-optional
+components:
+  - ../../components/observe

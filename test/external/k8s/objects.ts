@@ -133,6 +133,7 @@ export interface PodSpec {
   readonly volumes?: readonly {
     readonly name: string;
     readonly emptyDir?: unknown;
+    readonly secret?: { readonly secretName: string };
     readonly projected?: ProjectedVolume;
   }[];
 }

@@ -1,9 +1,9 @@
 import { writeFileSync } from 'node:fs';
 import { expect } from 'vitest';
 import { Load } from './load.ts';
-import { clientsOutside } from './outside.ts';
+import { clientsOutside, otherClients } from './outside.ts';
 import { runbook } from './runbook.ts';
-import { makeCertificate } from './security.ts';
+import { adminPasswordOf, expectLoginRequired, makeCertificate } from './security.ts';
 import { until } from './shell.ts';
 import type { Site } from './site.ts';
 
@@ -17,18 +17,28 @@ async function stepsFor(site: Site, upgrade: string): Promise<string> {
   return refusal.slice(refusal.indexOf('\n#'));
 }
 
-/** A release without values. */
+/** A release without values, by the manual's first page on Kubernetes. */
 export function firstRelease(site: Site): void {
-  site.scenario('helm install without values, and helm test', async () => {
-    expect(await site.run(firstCluster(0))).toContain('hello from helm-test');
+  let load: Load;
+  let passwords: { readonly admin: string; readonly shop: string };
+
+  site.scenario('helm install without values requires logins, and the notes create a user', async () => {
+    const output = await site.run(firstCluster(0));
+    expect(output).toContain('hello from helm-test');
     expect(await site.ledgermq('topic list')).not.toContain('helm-test');
     await site.settled(3);
+    await expectLoginRequired(site);
+
+    const commands = output.match(/^ {2}(kubectl|\(umask) .*$/gm) ?? [];
+    await site.run([...new Set(commands)].join('\n'));
+    const shop = await site.kubectl("get secret shop -o 'jsonpath={.data.password}' | base64 -d");
+    passwords = { admin: await adminPasswordOf(site), shop };
+    load = await Load.startAsShop(site, shop);
   });
 
   clientsOutside(site);
 
   site.scenario('helm upgrade refuses to scale, and its steps lead to five replicas and back', async () => {
-    const load = await Load.start(site);
     const secret = (): Promise<string> => site.kubectl("get secret ledgermq-peers -o 'jsonpath={.data}'");
     const before = [await site.podIds(), await site.claims(), await secret()];
     for (const replicas of [5, 3]) {
@@ -43,11 +53,34 @@ export function firstRelease(site: Site): void {
     expect([await site.podIds(), await site.claims(), await secret()]).toEqual(before);
     return load.check();
   });
+
+  site.scenario('TLS is turned on without a failed send, and the password of admin stays', async () => {
+    const turnOn = runbook('kubernetes.md', 'Turn TLS on');
+    await makeCertificate(site);
+    expect(await site.refusal(turnOn(0).replace(',security.optional=true', ''))).toContain('security.optional=true');
+    await site.run(turnOn(0));
+    await site.settled(3);
+    await expectLoginRequired(site);
+    const plain = await load.check();
+    await load.stop();
+
+    // The next load numbers its messages from 0 again, so it needs an empty topic.
+    await site.ledgermq('topic delete orders');
+    await site.ledgermq('topic create orders --queues 4');
+    load = await Load.startWithTls(site, passwords.shop);
+    await site.run(turnOn(1));
+    await site.settled(3);
+    expect(await adminPasswordOf(site)).toBe(passwords.admin);
+    expect(await site.run(TEST)).toContain('hello from helm-test');
+    return `without TLS: ${plain}; with TLS: ${await load.check()}`;
+  });
+
+  otherClients(site);
 }
 
 /**
- * A release whose upgrade has a setting with which no broker starts. It has ids as on OpenShift, and its secret is from
- * the chart's Job.
+ * A release whose upgrade has a setting with which no broker starts. It has ids as on OpenShift, and its secrets are
+ * from the chart's Job.
  */
 export function badUpgrade(site: Site): void {
   site.scenario('a wrong setting stops only one pod, and helm rollback brings it back', async () => {
@@ -112,14 +145,15 @@ export function lateRollback(site: Site): void {
 async function secretFromJob(site: Site): Promise<void> {
   await site.run(`kubectl create namespace ${site.namespace}`);
   const sync = `
-    helm template ledgermq ./k8s -n ledgermq --show-only templates/secrets.yaml >secrets.yaml
+    helm template ledgermq ./k8s -n ledgermq --set settings.clientAccess=enforce --show-only templates/secrets.yaml >secrets.yaml
     kubectl apply -f secrets.yaml >&2
     kubectl -n ledgermq wait --for=condition=Complete job/ledgermq-secrets --timeout=5m >&2
     kubectl delete -f secrets.yaml >&2
-    kubectl -n ledgermq get secret ledgermq-peers -o 'jsonpath={.data.secret}' | base64 -d`;
-  const secret = await site.run(sync);
-  expect(secret).toHaveLength(64);
-  expect(await site.run(sync)).toBe(secret);
+    kubectl -n ledgermq get secret ledgermq-peers -o 'jsonpath={.data.secret}' | base64 -d
+    kubectl -n ledgermq get secret ledgermq-admin -o 'jsonpath={.data.password}' | base64 -d`;
+  const secrets = await site.run(sync);
+  expect(secrets).toHaveLength(2 * 64);
+  expect(await site.run(sync)).toBe(secrets);
 }
 
 /** A release with security and two groups of one replica. */
@@ -133,7 +167,9 @@ export function secureRelease(site: Site): void {
       },
     };
     writeFileSync(site.path('users.json'), JSON.stringify(values));
-    await site.run(`${runbook('kubernetes.md', 'Security')(0)} --set replicas=1 --set 'groups={a,b}' -f users.json`);
+    await site.run(
+      "helm install ledgermq ./k8s -n ledgermq --create-namespace --set 'security.enabled=true,replicas=1,groups={a,b}' -f users.json",
+    );
     await site.kubectl('create secret generic passwords --from-literal=shop="$(openssl rand -hex 16)"');
     await makeCertificate(site);
     await site.settled(2);

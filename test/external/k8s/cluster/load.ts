@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
@@ -26,6 +27,7 @@ export interface Account {
 const FURTHER_MESSAGES = 20;
 
 const endpointOf = (site: Site, scheme: string): string => `${scheme}://ledgermq.${site.namespace}.svc:7460`;
+const loginOf = (user: string): Variables => ({ LEDGERMQ_USER: user, LEDGERMQ_PASSWORD_FILE: '/load/password' });
 
 /** A pod that sends to a topic and consumes it, through the client service (load-program.ts). */
 export class Load {
@@ -38,31 +40,37 @@ export class Load {
     this.pod = pod;
   }
 
-  /** Creates the topic, and resolves when its first messages are consumed. */
+  /** Creates the topic and a user for it, and resolves when its first messages are consumed. */
   static async start(site: Site, topic = 'orders', variables: Variables = {}): Promise<Load> {
+    const permissions = `--allow 'Pub,Sub Topic:${topic}' --allow 'Sub Group:${topic}-readers'`;
+    const password = randomBytes(16).toString('hex');
     await site.ledgermq(`topic create ${topic} --queues 4`);
-    return Load.#start(site, topic, [endpointOf(site, 'ws')], {}, variables);
+    await site.run(
+      `echo ${password} | kubectl -n ledgermq exec -i ledgermq-a-0 -- ledgermq user create ${topic} ${permissions} --password-stdin`,
+    );
+    return Load.#start(site, topic, [endpointOf(site, 'ws')], { password }, { ...loginOf(topic), ...variables });
+  }
+
+  /** Like `start`, with the client of 0.7.0, and without a login. */
+  static async startReleased(site: Site, topic: string): Promise<Load> {
+    await site.ledgermq(`topic create ${topic} --queues 4`);
+    return Load.#start(site, topic, [endpointOf(site, 'ws')], {}, {}, 'released');
+  }
+
+  /** Uses the topic `orders` as the user `shop`, which the manual creates. */
+  static startAsShop(site: Site, password: string): Promise<Load> {
+    return Load.#start(site, 'orders', [endpointOf(site, 'ws')], { password }, loginOf('shop'));
   }
 
   /**
-   * Uses the topic `orders` with TLS, as the user `shop`. Each site's directory must have `ca.crt`.
+   * Like `startAsShop`, with TLS. Each site's directory must have `ca.crt`.
    * @param others its standby
    */
-  static startWithLogin(site: Site, password: string, ...others: Site[]): Promise<Load> {
+  static startWithTls(site: Site, password: string, ...others: Site[]): Promise<Load> {
     const sites = [site, ...others];
+    const endpoints = sites.map((each) => endpointOf(each, 'wss'));
     const files = { password, 'ca.crt': sites.map((each) => readFileSync(each.path('ca.crt'), 'utf8')).join('') };
-    const variables = {
-      LEDGERMQ_USER: 'shop',
-      LEDGERMQ_PASSWORD_FILE: '/load/password',
-      LEDGERMQ_CA_FILE: '/load/ca.crt',
-    };
-    return Load.#start(
-      site,
-      'orders',
-      sites.map((each) => endpointOf(each, 'wss')),
-      files,
-      variables,
-    );
+    return Load.#start(site, 'orders', endpoints, files, { ...loginOf('shop'), LEDGERMQ_CA_FILE: '/load/ca.crt' });
   }
 
   static async #start(
@@ -71,12 +79,13 @@ export class Load {
     endpoints: readonly string[],
     files: object,
     variables: Variables,
+    tag: string = VERSION,
   ): Promise<Load> {
     const metadata = { name: `load-${topic}` };
     const data = { ...files, 'load.mts': readFileSync(join(import.meta.dirname, 'load-program.ts'), 'utf8') };
     const container = {
       name: 'load',
-      image: `ledgermq:${VERSION}`,
+      image: `ledgermq:${tag}`,
       command: ['node', '/load/load.mts', endpoints.join(','), topic],
       env: Object.entries(variables).map(([name, value]) => ({ name, value })),
       resources: { requests: { cpu: '100m' } },
@@ -130,6 +139,6 @@ export class Load {
   }
 
   async stop(): Promise<void> {
-    await this.#site.kubectl(`delete pod ${this.pod}`);
+    await this.#site.kubectl(`delete pod,configmap ${this.pod}`);
   }
 }

@@ -1,5 +1,7 @@
+import { readFileSync } from 'node:fs';
 import { expect } from 'vitest';
 import type { MessagePage, MessagesPage } from '../../../../src/dashboard/api/messages.ts';
+import { ROOT } from '../tools.ts';
 import { runbook } from './runbook.ts';
 import { type Shell, until, type Variables } from './shell.ts';
 import type { Site } from './site.ts';
@@ -10,10 +12,27 @@ const INGRESS_HOST = process.env['LEDGERMQ_TEST_INGRESS_HOST'];
 const onFreePort = (portForward: string): string => portForward.replace(/ 7460$/, ' :7460');
 const portOf = (portForward: Shell): Promise<string> => portForward.printed(/Forwarding from 127\.0\.0\.1:(\d+) /);
 
+/** The variables that the manual exports, after it has fetched the password. */
+const adminOf = (site: Site): Variables => ({
+  LEDGERMQ_USER: 'admin',
+  LEDGERMQ_PASSWORD_FILE: site.path('admin.password'),
+});
+
+/** Sends a message with RocketMQ's client for Node.js, and prints its id. */
+const ROCKETMQ_SENDER = `
+  import { Producer } from 'rocketmq-client-nodejs';
+  const { ENDPOINT: endpoints, PASSWORD: accessSecret } = process.env;
+  const sessionCredentials = { accessKey: 'billing', accessSecret };
+  const producer = new Producer({ endpoints, namespace: '', sslEnabled: true, sessionCredentials, requestTimeout: 60_000 });
+  await producer.startup();
+  console.log((await producer.send({ topic: 'orders', body: Buffer.from('from RocketMQ') })).messageId);
+  await producer.shutdown();`;
+
 /** Checks that commands on this machine reach every replica, and that messages pass in both directions. */
-async function expectServes(site: Site, topic: string, variables: Variables): Promise<void> {
+async function expectServes(site: Site, topic: string, address: Variables): Promise<void> {
+  const variables = { ...adminOf(site), ...address };
   // The first attempts may come before kube-proxy or the ingress controller knows the address.
-  await until(`all replicas to answer through ${variables['LEDGERMQ_ENDPOINT']}`, async () => {
+  await until(`all replicas to answer through ${address['LEDGERMQ_ENDPOINT']}`, async () => {
     const { replicas } = JSON.parse(await site.run(`${LEDGERMQ} raft status --group a --json`, variables)) as {
       replicas: { reachable: boolean }[];
     };
@@ -33,7 +52,7 @@ export function clientsOutside(site: Site): void {
     using portForward = site.start(onFreePort(block(1)));
     const variables = { LEDGERMQ_ENDPOINT: `ws://127.0.0.1:${await portOf(portForward)}` };
     await site.run(block(2), variables);
-    using dashboard = site.start(`${block(3)} --port 0`, variables);
+    using dashboard = site.start(`${block(3)} --port 0`, { ...variables, ...adminOf(site) });
     const { origin, hash } = new URL(await dashboard.printed(/Open (\S+)\n/));
     const headers = { authorization: `Bearer ${hash.replace('#token=', '')}` };
     const page = async <Page>(path: string): Promise<Page> =>
@@ -67,6 +86,29 @@ export function clientsOutside(site: Site): void {
   });
 }
 
+/** For a release with TLS, and with the user `shop`. */
+export function otherClients(site: Site): void {
+  const block = runbook('kubernetes.md', "RocketMQ's clients and HTTP");
+
+  site.scenario('a job is added over HTTP with a login', async () => {
+    using portForward = site.start('kubectl -n ledgermq port-forward service/ledgermq :7460');
+    const address = `localhost:${await portOf(portForward)}`;
+    expect(await site.run(block(0).replace('localhost:7460', address))).toContain('"msgId"');
+  });
+
+  site.scenario("RocketMQ's client sends with a login", async () => {
+    await site.run(block(1));
+    using portForward = site.start('kubectl -n ledgermq port-forward service/ledgermq :7464');
+    const sent = await site.run(`cd '${ROOT}'; node --input-type=module --eval "$SENDER"`, {
+      SENDER: ROCKETMQ_SENDER,
+      ENDPOINT: `localhost:${await portOf(portForward)}`,
+      PASSWORD: readFileSync(site.path('billing.password'), 'utf8').trim(),
+      GRPC_DEFAULT_SSL_ROOTS_FILE_PATH: site.path('ca.crt'),
+    });
+    expect(sent).toMatch(/^[0-9A-F]{32,}$/m);
+  });
+}
+
 export function secureClientOutside(site: Site): void {
   site.scenario('a client logs in with TLS through a forwarded port', async () => {
     const block = runbook('kubernetes.md', 'Port forwarding');
@@ -75,9 +117,7 @@ export function secureClientOutside(site: Site): void {
     await until('the leaders of all groups', () =>
       site.run(block(1).replace('localhost:7460', address)).then(() => true),
     );
-    const login = { LEDGERMQ_USER: 'admin', LEDGERMQ_PASSWORD_FILE: site.path('admin.password') };
     await expectServes(site, 'secure', {
-      ...login,
       LEDGERMQ_ENDPOINT: `wss://${address}`,
       LEDGERMQ_CA_FILE: site.path('ledgermq-ca.crt'),
     });

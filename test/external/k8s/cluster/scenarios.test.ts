@@ -4,8 +4,10 @@ import { backupAndRestore } from './backup.ts';
 import { heldLevel } from './held-level.ts';
 import { badUpgrade, firstRelease, lateRollback, secureRelease } from './helm.ts';
 import { Load } from './load.ts';
+import { openRelease } from './open-release.ts';
 import { Operations } from './operations.ts';
 import { secureClientOutside } from './outside.ts';
+import { runbook } from './runbook.ts';
 import { securedLater, secureProduction } from './security.ts';
 import { PATIENCE_MS, Shell } from './shell.ts';
 import { Site } from './site.ts';
@@ -27,7 +29,10 @@ describe('on Kubernetes', () => {
 
   describe('side by side', () => {
     sequence('operations', () => operations.onPods());
-    sequence('secrets', () => securedLater(new Site('secrets').use()));
+    sequence('secrets', () => {
+      describe('an open release', () => openRelease(new Site('open').use()));
+      describe('other secrets', () => securedLater(new Site('secrets').use()));
+    });
     sequence('definitions', () => {
       describe('subchart', () => subchart(new Site('subchart').use()));
       describe('a held level', () => heldLevel(new Site('held').use()));
@@ -38,7 +43,7 @@ describe('on Kubernetes', () => {
       describe('a late rollback', () => lateRollback(new Site('late-rollback').use()));
     });
     sequence('installations', () => {
-      describe('Helm', () => firstRelease(new Site('helm').use()));
+      describe('a first installation with Helm', () => firstRelease(new Site('helm').use()));
       describe('Helm with security', () => secureRelease(new Site('helm-secure').use()));
       describe('secure', () => {
         const site = new Site('secure').use();
@@ -65,7 +70,7 @@ function sequence(title: string, define: () => void): void {
 
 function development(site: Site): void {
   site.scenario('the overlay for development serves', async () => {
-    await site.run('kubectl apply -k k8s/overlays/dev');
+    await site.run(runbook('kubernetes.md', 'Install with an overlay')(0).replace('overlays/prod', 'overlays/dev'));
     await site.settled(1);
     await Load.start(site);
   });

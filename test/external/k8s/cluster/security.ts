@@ -1,3 +1,4 @@
+import { readFileSync } from 'node:fs';
 import { expect } from 'vitest';
 import { Load } from './load.ts';
 import { expectHookTransfers } from './operations.ts';
@@ -20,13 +21,15 @@ export async function makeCertificate(site: Site): Promise<void> {
 
 /** Creates the topic `orders` and the user `shop`. @returns the user's password */
 export async function makeUser(site: Site): Promise<string> {
-  const output = await site.run(users(1));
-  const password = /^password: (.*)$/m.exec(output)?.[1];
-  if (password === undefined) throw new Error(`no password in: ${output}`);
-  return password;
+  await site.run(users(0));
+  return readFileSync(site.path('shop.password'), 'utf8').trim();
 }
 
-async function expectLoginRequired(site: Site): Promise<void> {
+export function adminPasswordOf(site: Site): Promise<string> {
+  return site.kubectl("get secret ledgermq-admin -o 'jsonpath={.data.password}' | base64 -d");
+}
+
+export async function expectLoginRequired(site: Site): Promise<void> {
   const anonymous =
     'kubectl -n ledgermq exec ledgermq-a-0 -- env -u LEDGERMQ_USER -u LEDGERMQ_PASSWORD_FILE ledgermq topic list';
   expect(await site.refusal(anonymous)).toMatch(/log ?in/);
@@ -36,13 +39,11 @@ async function expectLoginRequired(site: Site): Promise<void> {
 export function secureProduction(site: Site): void {
   site.scenario('secure production', async () => {
     await fitOverlay(site, ['a', 'b', 'c']);
-    // The pods of a secure cluster wait for the other secrets.
-    const [apply = '', peerSecret = ''] = withOverlay(INSTALL, 'secure').split('\n');
-    await site.run([apply, peerSecret, SECRETS].join('\n'));
+    await site.run(`kubectl create namespace ${site.namespace}\n${SECRETS}`);
     await makeCertificate(site);
-    await site.run(users(0));
+    await site.run(withOverlay(INSTALL, 'secure'));
     await site.knowsGroups(3);
-    const load = await Load.startWithLogin(site, await makeUser(site));
+    const load = await Load.startWithTls(site, await makeUser(site));
     await expectLoginRequired(site);
     for (const name of ['ledgermq', `ledgermq.${site.namespace}`, `ledgermq.${site.namespace}.svc.cluster.local`])
       expect(await site.ledgermq(`topic list --endpoint wss://${name}:7460`)).toContain('orders');
@@ -75,14 +76,15 @@ export function securedLater(site: Site): void {
     return `rollouts ${durations.join(', ')}; ${await load.check()}`;
   });
 
-  site.scenario('secure a running cluster', async () => {
+  site.scenario('turn TLS on with overlays', async () => {
     const apply = runbook('kubernetes-operating.md', 'Apply a change')(0);
     await site.run(SECRETS);
     await makeCertificate(site);
-    await site.run(withOverlay(apply, 'secure-optional'));
+    await site.run(withOverlay(apply, 'tls-optional'));
     await site.settled(3);
+    await expectLoginRequired(site);
     const plain = load;
-    load = await Load.startWithLogin(site, await makeUser(site));
+    load = await Load.startWithTls(site, await makeUser(site));
     await plain.check();
     await plain.stop();
     await site.run(withOverlay(apply, 'secure'));

@@ -87,7 +87,7 @@ export function twoSites(): void {
     });
 
     east.scenario('fail back under load', async () => {
-      const load = await Load.startWithLogin(east, password, west);
+      const load = await Load.startWithTls(east, password, west);
       expect(await east.run(PROMOTE)).toMatch(/nothing is lost.*nothing is lost/s);
       await west.run(REJOIN);
       await untilFollows(west);

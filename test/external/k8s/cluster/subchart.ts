@@ -29,10 +29,16 @@ const WORKER = {
           '-c',
           'until ledgermq topic describe mails; do sleep 5; done; touch /tmp/ready; sleep infinity',
         ],
-        env: [{ name: 'LEDGERMQ_ENDPOINT', value: 'ws://ledgermq:7460' }],
+        env: [
+          { name: 'LEDGERMQ_ENDPOINT', value: 'ws://ledgermq:7460' },
+          { name: 'LEDGERMQ_USER', value: 'admin' },
+          { name: 'LEDGERMQ_PASSWORD_FILE', value: '/secrets/password' },
+        ],
+        volumeMounts: [{ name: 'login', mountPath: '/secrets' }],
         readinessProbe: { exec: { command: ['test', '-e', '/tmp/ready'] }, periodSeconds: 2 },
       },
     ],
+    volumes: [{ name: 'login', secret: { secretName: 'ledgermq-admin' } }],
   },
 };
 

@@ -1,25 +1,10 @@
-import { cpSync, renameSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { tempDisk } from '../../../tools/support/temp-disk.ts';
 import { isConfigMap, isNetworkPolicy } from '../objects.ts';
-import { chartObjects, ROOT } from '../tools.ts';
+import { chartObjects, notesOf } from '../tools.ts';
 
 const ARCHIVE = '--skip-tests --set secrets.create=false,archive.url=s3://backups/x';
 const VARIABLE = 'AWS_EC2_METADATA_SERVICE_ENDPOINT';
 const ADDRESS = '169.254.169.254';
-
-/** `helm template` prints no notes, so a copy of the chart has them in a ConfigMap. */
-async function notesOf(flags: string): Promise<string | undefined> {
-  const chart = tempDisk().directory;
-  cpSync(join(ROOT, 'k8s'), chart, { recursive: true });
-  renameSync(join(chart, 'templates/NOTES.txt'), join(chart, 'notes'));
-  const data = '{ text: {{ tpl (.Files.Get "notes") . | toJson }} }';
-  writeFileSync(join(chart, 'templates/notes.yaml'), `kind: ConfigMap\nmetadata: { name: notes }\ndata: ${data}\n`);
-
-  const objects = await chartObjects(flags, 'ledgermq', chart);
-  return objects.filter(isConfigMap).find(({ metadata }) => metadata.name === 'notes')?.data?.['text'];
-}
 
 test.each([
   ['StatefulSet', 'restore.enabled=false'],

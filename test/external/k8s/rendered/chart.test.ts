@@ -12,7 +12,7 @@ import {
   type KubeObject,
   type PodSpec,
 } from '../objects.ts';
-import { chartObjects, objectsOf, parseObjects, ROOT } from '../tools.ts';
+import { chartObjects, helmTemplate, objectsOf, objectsWith, parseObjects, ROOT } from '../tools.ts';
 
 const PRODUCTION = '-f k8s/values-production.yaml --skip-tests --set secrets.create=false';
 const SECURE = `${PRODUCTION} --set security.enabled=true`;
@@ -77,7 +77,8 @@ describe('the chart and the kustomizations make the same objects', () => {
   test.each([
     ['overlays/prod', PRODUCTION],
     ['overlays/secure', SECURE],
-    ['overlays/secure-optional', `${SECURE} --set security.optional=true`],
+    ['overlays/tls-optional', `${SECURE} --set security.optional=true`],
+    ['overlays/secure-optional', `${SECURE} --set security.optional=true,settings.clientAccess=observe`],
     ['overlays/archive', ARCHIVE],
     ['overlays/restore', `${ARCHIVE} --set restore.enabled=true`],
     ['overlays/prod monitoring', `${PRODUCTION} --set monitoring.enabled=true`],
@@ -85,6 +86,15 @@ describe('the chart and the kustomizations make the same objects', () => {
   ])('%s', async (kustomizations, flags) => {
     const expected = await Promise.all(kustomizations.split(' ').map((name) => objectsOf(`k8s/${name}`)));
     expect(comparable(await chartObjects(flags))).toEqual(comparable(expected.flat()));
+  });
+
+  test.each([
+    ['prod', 'observe', PRODUCTION],
+    ['prod', 'open', PRODUCTION],
+    ['secure', 'open', SECURE],
+  ])('overlays/%s with components/%s', async (overlay, access, flags) => {
+    const objects = await chartObjects(`${flags} --set settings.clientAccess=${access}`);
+    expect(comparable(objects)).toEqual(comparable(await objectsWith(overlay, access)));
   });
 
   test.each(['https://git.example/mq', 'https://git.example/mq/'])(
@@ -111,7 +121,7 @@ describe('the chart and the kustomizations make the same objects', () => {
 describe('the chart', () => {
   test('gives each setting the name of its variable', async () => {
     const isFree = (key: string): boolean =>
-      !/Tls$|^(brokerName|replicaId|dataDir|host|port|replicas|machine|zone|clientAccess|advertised.*|peerSecret.*|standbyOf)$/.test(
+      !/Tls$|^(brokerName|replicaId|dataDir|host|port|replicas|machine|zone|clientAccess|adminPasswordFile|advertised.*|peerSecret.*|standbyOf)$/.test(
         key,
       );
     const keys = CONFIG_KEYS.filter(isFree);
@@ -247,8 +257,8 @@ describe('the chart', () => {
       JSON.stringify({ apiVersion: 'v2', name: 'shop', version: '1.0.0', dependencies }),
     );
     cpSync(join(ROOT, 'k8s'), join(directory, 'charts', 'ledgermq'), { recursive: true });
-    const objects = await chartObjects(
-      '--set mq.enabled=true,mq.nameOverride=mq,global.imageRegistry=r.example',
+    const objects = await helmTemplate(
+      '--set mq.enabled=true,mq.nameOverride=mq,mq.settings.clientAccess=enforce,global.imageRegistry=r.example',
       'shop',
       directory,
     );
@@ -326,7 +336,8 @@ describe('the chart', () => {
       'other',
     );
     expect(objects.filter(({ metadata }) => !metadata.name.startsWith('other'))).toEqual([]);
-    expect(JSON.stringify(objects)).not.toMatch(/ledgermq-|\/\/ledgermq/);
+    // Paths inside a container are the same in each release.
+    expect(JSON.stringify(objects)).not.toMatch(/(?<!secrets\/)ledgermq-|\/\/ledgermq/);
   });
 
   test.each([
@@ -350,6 +361,8 @@ describe('the chart', () => {
     ['storage.size=10GB', '/storage/size'],
     ['settings.port=1', 'the chart sets this itself'],
     ['settings.clientTls=required', 'use security.enabled'],
+    ['settings.clientAccess=off', '/settings/clientAccess'],
+    ['settings.adminPasswordFile=/own', 'the chart sets this itself'],
     ['settings.LEDGERMQ_FLUSH=async', 'such as settings.retentionHours'],
     ['security.optional=true', 'set security.enabled, too'],
     ['service.nodePort=30460', 'set service.type to NodePort'],

@@ -55,8 +55,8 @@ test("of the brokers' additions, the Job gets only those with passwords", async 
     const job = await jobOf({ users }, `--set-json extra=${JSON.stringify(extra)}`);
     return [
       containerOf(job).envFrom,
-      job.spec.template.spec.volumes?.slice(2),
-      containerOf(job).volumeMounts?.slice(2),
+      job.spec.template.spec.volumes?.slice(3),
+      containerOf(job).volumeMounts?.slice(3),
     ];
   };
   expect(await additions({})).toEqual([undefined, [], []]);

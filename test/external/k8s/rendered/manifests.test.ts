@@ -1,8 +1,8 @@
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join, relative } from 'node:path';
-import { beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { join } from 'node:path';
+import { beforeAll, describe, expect, test } from 'vitest';
 import { unknownVariables } from '../../../../src/config/variables.ts';
 import { CONFIG_KEYS, environmentOf, flagOf, resolveConfig } from '../../../../src/config.ts';
 import {
@@ -18,7 +18,7 @@ import {
   type StatefulSet,
   selects,
 } from '../objects.ts';
-import { objectsOf, ROOT } from '../tools.ts';
+import { objectsOf, objectsWith, ROOT } from '../tools.ts';
 
 /** Ordinals up to five replicas: three form the group, the others are added later. */
 const ORDINALS = [0, 1, 2, 3, 4];
@@ -29,6 +29,7 @@ const RENDERED = {
   'k8s/overlays/dev': 1,
   'k8s/overlays/prod': 3,
   'k8s/overlays/secure': 3,
+  'k8s/overlays/tls-optional': 3,
   'k8s/overlays/secure-optional': 3,
 };
 
@@ -64,6 +65,12 @@ describe.each(Object.entries(RENDERED))('%s, rendered', (kustomization, groups) 
     ]);
     expect(unknownVariables(Object.fromEntries(named.map((name) => [name, ''])), known)).toEqual([]);
     expect(named.filter((name) => name.startsWith('LEDGERMQ_')).length).toBeGreaterThan(5);
+  });
+
+  test('clients must log in, except on the way from an open cluster, and no manifest has a secret', () => {
+    const access = kustomization.endsWith('secure-optional') ? 'observe' : 'enforce';
+    for (const set of sets) expect(settingsOf(set)).toMatchObject({ LEDGERMQ_CLIENT_ACCESS: access });
+    expect(objects.filter(({ kind }) => kind === 'Secret')).toEqual([]);
   });
 
   test('each pod of a set gets a configuration of its own, valid, also one that is added later', () => {
@@ -161,7 +168,7 @@ describe.each(Object.entries(RENDERED))('%s, rendered', (kustomization, groups) 
   });
 
   test('each port of a service declares its protocol, with TLS where the brokers have it', () => {
-    const protocols = kustomization.includes('secure')
+    const protocols = /secure|tls/.test(kustomization)
       ? { client: 'kubernetes.io/wss', admin: 'https', rocketmq: 'https' }
       : { client: 'kubernetes.io/ws', admin: 'http', rocketmq: 'kubernetes.io/h2c' };
     const ports = objects
@@ -256,9 +263,10 @@ describe.each(Object.entries(RENDERED))('%s, rendered', (kustomization, groups) 
         scheme,
       ]);
       const files = Object.entries(settings).flatMap(([name, value]) => (name.endsWith('_FILE') ? [value] : []));
-      expect(files.length > 0).toBe(scheme !== undefined);
-      const mounted = (set.spec.template.spec.volumes ?? []).flatMap(({ name, projected }) => {
+      expect(files.length > 2).toBe(scheme !== undefined);
+      const mounted = (set.spec.template.spec.volumes ?? []).flatMap(({ name, projected, secret }) => {
         const mountPath = volumeMounts.find((mount) => mount.name === name)?.mountPath;
+        if (secret?.secretName === 'ledgermq-admin') return [`${mountPath}/password`];
         const names = projected?.sources.flatMap(
           ({ secret }) => secret.items?.map(({ path }) => path) ?? ['tls.crt', 'tls.key', 'ca.crt'],
         );
@@ -303,12 +311,7 @@ describe.each(Object.entries(RENDERED))('%s, rendered', (kustomization, groups) 
 });
 
 test('the component for OpenShift leaves the ids of user and group to the cluster', async () => {
-  const overlay = mkdtempSync(join(tmpdir(), 'ledgermq-overlay-'));
-  onTestFinished(() => rmSync(overlay, { recursive: true }));
-  const k8s = relative(realpathSync(overlay), join(ROOT, 'k8s'));
-  const kustomization = { resources: [`${k8s}/overlays/secure`], components: [`${k8s}/components/openshift`] };
-  writeFileSync(join(overlay, 'kustomization.yaml'), JSON.stringify(kustomization));
-  const fields = (await objectsOf(overlay))
+  const fields = (await objectsWith('secure', 'openshift'))
     .filter(isStatefulSet)
     .map(({ spec }) => Object.keys(spec.template.spec.securityContext ?? {}));
   expect(fields).toEqual(new Array(3).fill(['fsGroupChangePolicy', 'runAsNonRoot', 'seccompProfile']));
