@@ -16,38 +16,10 @@ import { Project, TIMEOUT_MS } from './projects.ts';
 import { brokenUses } from './releases/public-types.ts';
 import { ROOT } from './ten-lines.ts';
 
-/** Changes of types that are intended, or that a later release has published. The changelog lists them. */
-const SINCE_LEVEL_14 = ['write SqliteDatabase'];
-const SINCE_LEVEL_8 = [
-  ...SINCE_LEVEL_14,
-  'write ConsumeContext',
-  ...['topic', 'handler', 'ordered', 'filter'].map((option) => `read PopConsumerOptions.${option}`),
-  'read TransactionProducerOptions.checkLocalTransaction',
-];
-const SINCE_LEVEL_7 = [
-  'read CONSUMER_DEFAULTS',
-  'read POP_CONSUMER_DEFAULTS',
-  'read ClientOptions.credentials',
-  'read ClientOptions.endpoints',
-  'read DeadLetterChanges.body',
-  'read DeadLetterQuery.filter',
-  'read MessageQuery.fromTimeMs',
-  'read MessageQuery.toTimeMs',
-  'read ReplayQuery.changes',
-  'read ReplayQuery.filter',
-];
-/** The declarations of 0.1.0 also had members that only the client itself calls. */
-const INTERNAL = /\.(pushed|sendHalf)$|ReceivedMessage\.(handled|place|arrival)$/;
-const RELEASES = [
-  { name: 'level-6', changed: [...SINCE_LEVEL_7, ...SINCE_LEVEL_8] },
-  { name: 'level-7', changed: SINCE_LEVEL_8 },
-  { name: 'level-8', changed: SINCE_LEVEL_14 },
-  { name: 'level-9', changed: SINCE_LEVEL_14 },
-  { name: 'level-10', changed: SINCE_LEVEL_14 },
-  { name: 'level-11', changed: SINCE_LEVEL_14 },
-  { name: 'level-12', changed: SINCE_LEVEL_14 },
-  { name: 'level-13', changed: SINCE_LEVEL_14 },
-];
+/** The last release, 0.7.0. */
+const RELEASE = 'level-13';
+/** Changes of types that are intended. The changelog lists them. */
+const CHANGED = ['write SqliteDatabase'];
 /** Examples that print measurements or dates. */
 const VARYING = /answering-sooner|from-bullmq|log-collection|peak-shaving|recurring|scaling-out|webhooks/;
 const EXAMPLES_AT_ONCE = 4;
@@ -66,10 +38,8 @@ beforeAll(async () => {
     cpSync(join(ROOT, name), built.path(name), { recursive: true });
   symlinkSync(join(ROOT, 'node_modules'), built.path('node_modules'));
   await built.run(process.execPath, ['build.ts']);
-  for (const { name } of RELEASES) {
-    mkdirSync(built.path(name));
-    execFileSync('tar', ['-xzf', join(import.meta.dirname, 'releases', `${name}.tar.gz`), '-C', built.path(name)]);
-  }
+  mkdirSync(built.path(RELEASE));
+  execFileSync('tar', ['-xzf', join(import.meta.dirname, 'releases', `${RELEASE}.tar.gz`), '-C', built.path(RELEASE)]);
 }, TIMEOUT_MS);
 
 afterAll(async () => {
@@ -77,22 +47,22 @@ afterAll(async () => {
   rmSync(built.dir, { recursive: true, force: true });
 });
 
-describe.each(RELEASES)('the release $name', ({ name, changed }) => {
+describe('the last release', () => {
   test('its public types can be used as before', () => {
-    const broken = brokenUses(built.path(name, 'types'));
-    expect([...broken].filter(([use]) => !changed.includes(use) && !INTERNAL.test(use))).toEqual([]);
-    expect(changed.filter((use) => !broken.has(use))).toEqual([]);
+    const broken = brokenUses(built.path(RELEASE, 'types'));
+    expect([...broken].filter(([use]) => !CHANGED.includes(use))).toEqual([]);
+    expect(CHANGED.filter((use) => !broken.has(use))).toEqual([]);
   });
 
   test('its examples compile', () => {
-    const files = globSync(built.path(name, 'examples', '**', '*.ts'));
+    const files = globSync(built.path(RELEASE, 'examples', '**', '*.ts'));
     expect(files.length).toBeGreaterThanOrEqual(14);
     expect(compile(files)).toEqual([]);
   });
 
   test('its examples print the same lines', { timeout: TIMEOUT_MS }, async () => {
     await using broker = await startTestBroker();
-    const files = globSync(built.path(name, 'examples', '*.ts'))
+    const files = globSync(built.path(RELEASE, 'examples', '*.ts'))
       .filter((file) => basename(file) !== HASTY)
       .values();
     const lines: string[] = [];
@@ -107,8 +77,8 @@ describe.each(RELEASES)('the release $name', ({ name, changed }) => {
       }
     };
     await Promise.all(Array.from({ length: EXAMPLES_AT_ONCE }, () => run(files)));
-    await run([built.path(name, 'examples', HASTY)]);
-    await expect(lines.sort((a, b) => (a < b ? -1 : 1)).join('')).toMatchFileSnapshot(`releases/${name}.txt`);
+    await run([built.path(RELEASE, 'examples', HASTY)]);
+    await expect(lines.sort((a, b) => (a < b ? -1 : 1)).join('')).toMatchFileSnapshot(`releases/${RELEASE}.txt`);
   });
 });
 

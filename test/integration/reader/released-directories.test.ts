@@ -1,3 +1,5 @@
+import { factsOf } from '../upgrade/pinned-files.ts';
+import type { KeptIds } from '../upgrade/data-features.ts';
 import { createHash } from 'node:crypto';
 import {
   closeSync,
@@ -68,9 +70,7 @@ test.each(RELEASES)(
   SLOW,
   async (release) => {
     const data = unpackData(release, tempDisk().directory);
-    const ids = JSON.parse(
-      readFileSync(join(import.meta.dirname, '../upgrade/builds', `${release.name}-data.json`), 'utf8'),
-    );
+    const ids = factsOf<KeptIds>(`${release.name}-data`);
     const before = contentOf(data);
     const inspected = await cli(['log', 'inspect', data, '--json']);
     expect(inspected.exit).toBe(0);

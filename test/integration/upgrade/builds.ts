@@ -1,12 +1,15 @@
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, symlinkSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { afterAll } from 'vitest';
+import { unpack } from './pinned-files.ts';
 import { createRequire } from 'node:module';
 import { join, resolve } from 'node:path';
 import type { LedgerClient } from '../../../src/index.ts';
 
 const ROOT = resolve(import.meta.dirname, '../../..');
 
-/** A release whose data this one can read, and that can run in the same group during an upgrade. */
+/** A release whose data this one opens. */
 export interface Release {
   /** Of its files in builds/. */
   readonly name: string;
@@ -14,32 +17,19 @@ export interface Release {
   readonly level: number;
 }
 
-/** Commit 33f687c. */
-export const FIRST_RELEASE: Release = { name: 'level-6', level: 6 };
-/** Commit af1efb57. */
-export const SECOND_RELEASE: Release = { name: 'level-7', level: 7 };
-/** Commit 8dec11c3. */
-export const THIRD_RELEASE: Release = { name: 'level-8', level: 8 };
-/** Commit 9034037a. */
-export const FOURTH_RELEASE: Release = { name: 'level-9', level: 9 };
-/** Commit 0bc96e5c. */
-export const FIFTH_RELEASE: Release = { name: 'level-10', level: 10 };
-/** Commit b752791e. */
-export const SIXTH_RELEASE: Release = { name: 'level-11', level: 11 };
-/** Commit c8cde8eb. */
-export const SEVENTH_RELEASE: Release = { name: 'level-12', level: 12 };
-/** Commit 5eba3c1a. */
-export const EIGHTH_RELEASE: Release = { name: 'level-13', level: 13 };
-export const RELEASES: readonly Release[] = [
-  FIRST_RELEASE,
-  SECOND_RELEASE,
-  THIRD_RELEASE,
-  FOURTH_RELEASE,
-  FIFTH_RELEASE,
-  SIXTH_RELEASE,
-  SEVENTH_RELEASE,
-  EIGHTH_RELEASE,
-];
+const releaseOf = (level: number): Release => ({ name: `level-${level}`, level });
+
+export const RELEASES: readonly Release[] = [6, 7, 8, 9, 10, 11, 12, 13].map(releaseOf);
+
+// Only these releases have a pinned build.
+/** 0.1.0, whose state machine is the model of today's. */
+export const FIRST_RELEASE = releaseOf(6);
+/** 0.3.0 */
+export const FOURTH_RELEASE = releaseOf(9);
+/** 0.6.0 */
+export const SEVENTH_RELEASE = releaseOf(12);
+/** 0.7.0, the only one whose programs work with today's. */
+export const EIGHTH_RELEASE = releaseOf(13);
 
 /** An unpacked build of an earlier commit (see README.md). */
 export interface PinnedBuild {
@@ -53,10 +43,32 @@ export interface PinnedBuild {
 export function unpackBuild({ name }: Release, dir: string): PinnedBuild {
   const into = join(dir, name);
   mkdirSync(into);
-  execFileSync('tar', ['-xzf', join(import.meta.dirname, 'builds', `${name}.tar.gz`), '-C', into]);
+  unpack(name, into);
   symlinkSync(join(ROOT, 'node_modules'), join(into, 'node_modules'));
   const dist = join(into, 'package', 'dist');
   return { program: join(dist, 'cli', 'main.js'), client: join(dist, 'index.js') };
+}
+
+/** Unpacks builds for all tests of a file. */
+export function buildsForTests<const Releases extends readonly Release[]>(
+  ...releases: Releases
+): { [At in keyof Releases]: PinnedBuild } {
+  const dir = mkdtempSync(join(tmpdir(), 'ledgermq-builds-'));
+  afterAll(() => rmSync(dir, { recursive: true, force: true, maxRetries: 5 }));
+  return releases.map((release) => unpackBuild(release, dir)) as { [At in keyof Releases]: PinnedBuild };
+}
+
+/** Raises the feature level with the build's own command. */
+export function raiseWith({ program }: PinnedBuild, endpoints: readonly string[], level: number): void {
+  execFileSync(process.execPath, [
+    program,
+    'cluster',
+    'upgrade',
+    '--level',
+    `${level}`,
+    '--endpoint',
+    endpoints.join(),
+  ]);
 }
 
 /** Node loads the client, as for its users, instead of the test runner, which would transform it. */
@@ -70,7 +82,7 @@ export function clientOf({ client }: PinnedBuild): typeof LedgerClient {
  * @returns its path
  */
 export function unpackData({ name }: Release, dir: string): string {
-  execFileSync('tar', ['-xzf', join(import.meta.dirname, 'builds', `${name}-data.tar.gz`), '-C', dir]);
+  unpack(`${name}-data`, dir);
   return join(dir, 'data');
 }
 

@@ -1,4 +1,5 @@
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { factsOf } from './pinned-files.ts';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
@@ -45,8 +46,7 @@ import {
   LONGEST_DELAY_MS,
 } from './data-level-13.ts';
 
-const idsOf = ({ name }: Release): unknown =>
-  JSON.parse(readFileSync(join(import.meta.dirname, 'builds', `${name}-data.json`), 'utf8'));
+const idsOf = ({ name }: Release): unknown => factsOf(`${name}-data`);
 
 const asSent = (message: ReceivedMessage): unknown => [
   message.text(),

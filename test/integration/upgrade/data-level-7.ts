@@ -9,24 +9,17 @@ export interface Level7Ids {
   readonly series: readonly string[];
 }
 
-export const RETENTION_BYTES = 64 * MIB;
+const FILLER_BYTES = 104 * MIB;
 export const USER = { user: 'billing', password: 'correct horse' };
 export const PERMISSIONS = [{ resource: 'Topic:orders', actions: ['Pub', 'Sub'] }] as const;
 export const DELETED_GROUP = 'former';
 export const SERIES = ['first', 'second', 'third'];
 
-/** Writes several segments more than `RETENTION_BYTES`. */
+/** Writes several segments. */
 export async function fillLog(client: LedgerClient, topic: string): Promise<void> {
   const producer = client.producer({ compressType: 'none' });
   const body = new Uint8Array(MIB / 2).fill(1);
-  for (let bytes = 0; bytes < RETENTION_BYTES + 40 * MIB; bytes += body.length) await producer.send({ topic, body });
-}
-
-/** Waits until retention has trimmed the log, so that the next segments are written into the files of deleted ones. */
-export async function untilSpareSegments(dataDir: string): Promise<void> {
-  const spares = (): number =>
-    readdirSync(dataDir, { recursive: true, encoding: 'utf8' }).filter((name) => name.startsWith('spare/')).length;
-  await until('deleted segments wait to be reused', () => spares() > 1, 60_000);
+  for (let bytes = 0; bytes < FILLER_BYTES; bytes += body.length) await producer.send({ topic, body });
 }
 
 export const hasReusedSegment = (dataDir: string): boolean =>

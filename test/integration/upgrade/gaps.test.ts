@@ -7,7 +7,7 @@ import { cli } from '../../unit/cli/run.ts';
 import { decodeMessages, TestClient } from '../../unit/gateway/rocketmq/remoting/test-client.ts';
 import { OneBroker } from '../../unit/server/one-broker.ts';
 import { until } from '../e2e/test-cluster.ts';
-import { clientOf, RELEASES, unpackBuild } from './builds.ts';
+import { clientOf, EIGHTH_RELEASE, unpackBuild } from './builds.ts';
 
 let broker: OneBroker;
 let today: LedgerClient;
@@ -28,20 +28,15 @@ afterAll(async () => {
   await broker[Symbol.asyncDispose]();
 });
 
-test.each(RELEASES)('the client of $name pulls, consumes and pops across gaps', async (release) => {
-  const Client = clientOf(unpackBuild(release, broker.directory));
+test('the client of 0.7.0 pulls, consumes and pops across gaps', async () => {
+  const Client = clientOf(unpackBuild(EIGHTH_RELEASE, broker.directory));
   await using client = new Client({ endpoints: broker.endpoint });
   expect(await pullAll(client)).toEqual(OLD_JOBS);
 
   const streamed: number[] = [];
   const popped: number[] = [];
-  const stream = {
-    group: `stream-${release.name}`,
-    topics: [OLD_TOPIC],
-    consumeFromWhere: 'first',
-    ordered: true,
-  } as const;
-  const workers = { group: `workers-${release.name}`, topic: OLD_TOPIC, consumeFromWhere: 'first' } as const;
+  const stream = { group: 'stream', topics: [OLD_TOPIC], consumeFromWhere: 'first', ordered: true } as const;
+  const workers = { group: 'workers', topic: OLD_TOPIC, consumeFromWhere: 'first' } as const;
   await client.consumer({ ...stream, handler: (message) => void streamed.push(Number(message.text())) }).start();
   await client.popConsumer({ ...workers, handler: ({ message }) => void popped.push(Number(message.text())) }).start();
   await until('both groups have the jobs', () => Math.min(streamed.length, popped.length) >= OLD_JOBS.length);

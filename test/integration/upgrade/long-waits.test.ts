@@ -1,7 +1,4 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
 import { type JobHandler, LedgerClient, type LedgerError } from '../../../src/index.ts';
 import { until } from '../e2e/test-cluster.ts';
 import { EIGHTH_RELEASE, TODAYS_PROGRAM, unpackBuild } from './builds.ts';
@@ -21,13 +18,9 @@ const WAITS: Record<string, JobHandler> = {
 };
 
 test('brokers of 0.7.0 refuse a long wait, and keep the order through an outage', { timeout: 300_000 }, async () => {
-  const dir = mkdtempSync(join(tmpdir(), 'long-waits-'));
-  onTestFinished(() => rmSync(dir, { recursive: true }));
   await using group = await UpgradeGroup.make();
-  await group.start(unpackBuild(EIGHTH_RELEASE, dir).program);
-  await until('the level is raised', async () =>
-    (await group.levels()).every((level) => level === EIGHTH_RELEASE.level),
-  );
+  await group.start(unpackBuild(EIGHTH_RELEASE, group.dir).program);
+  await group.untilLevel(EIGHTH_RELEASE.level);
   await using client = new LedgerClient({ endpoints: group.endpoints, logger: false });
 
   /** @returns the errors of one attempt, and the hours until the next one */

@@ -3,7 +3,7 @@
  * broker groups of that build after a SIGKILL, with a shift, seals and a moved queue.
  */
 import { execFileSync } from 'node:child_process';
-import { cpSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import type { LedgerClient } from '../../../src/index.ts';
 import { MIB, until } from '../e2e/test-cluster.ts';
@@ -19,10 +19,11 @@ import {
   SEALED_KEYS,
   SHIFTED_QUEUE,
 } from './groups-content.ts';
+import { pin } from './pinned-files.ts';
 import { TwoGroups } from './two-groups.ts';
 
-const release = RELEASES.find(({ name, level }) => name === process.argv[2] && level >= 12);
-if (release === undefined) throw new Error('name a build of level 12 or later, such as level-12');
+const release = RELEASES.find(({ name }) => name === process.argv[2]);
+if (release === undefined) throw new Error('name the build of the newest release, such as level-13');
 await using groups = await TwoGroups.make();
 const build = unpackBuild(release, groups.dir);
 
@@ -138,7 +139,7 @@ const client = connect(groups.endpoints);
 const pinned: PinnedGroups = {
   shift,
   lastToken: await seal(client),
-  ...(release.level >= 13 && { lastStreamToken: await sealLeniently(client) }),
+  lastStreamToken: await sealLeniently(client),
   ...(await move(client)),
   writtenAtMs: Date.now(),
 };
@@ -146,17 +147,4 @@ await beginSegments(client);
 await client.close();
 await groups.kill();
 
-const path = join(import.meta.dirname, 'builds', `${release.name}-groups`);
-execFileSync('tar', [
-  '--sort=name',
-  '--owner=0',
-  '--group=0',
-  '--numeric-owner',
-  '-C',
-  groups.dir,
-  '-czf',
-  `${path}.tar.gz`,
-  'a',
-  'b',
-]);
-writeFileSync(`${path}.json`, `${JSON.stringify(pinned, null, 2)}\n`);
+pin(`${release.name}-groups`, groups.dir, ['a', 'b'], pinned);

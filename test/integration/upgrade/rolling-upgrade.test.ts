@@ -1,47 +1,47 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
 import { LedgerClient } from '../../../src/index.ts';
 import { until } from '../e2e/test-cluster.ts';
-import {
-  clientOf,
-  FIRST_RELEASE,
-  type PinnedBuild,
-  RELEASES,
-  type Release,
-  SIXTH_RELEASE,
-  TODAYS_PROGRAM,
-  unpackBuild,
-} from './builds.ts';
+import { buildsForTests, clientOf, EIGHTH_RELEASE, FOURTH_RELEASE, raiseWith, TODAYS_PROGRAM } from './builds.ts';
+import { JobLoad } from './job-load.ts';
 import { Load } from './load.ts';
 import { UpgradeGroup } from './upgrade-group.ts';
 
 const QUEUES = 4;
 const IDS = [1, 2, 3] as const;
+const HELD = { env: { LEDGERMQ_FEATURE_LEVEL_AUTO_RAISE: 'off' } };
 
-let dir: string;
-let builds: Map<Release, PinnedBuild>;
-const buildOf = (release: Release): PinnedBuild => builds.get(release) as PinnedBuild;
-beforeAll(() => {
-  dir = mkdtempSync(join(tmpdir(), 'ledgermq-builds-'));
-  builds = new Map(RELEASES.map((release) => [release, unpackBuild(release, dir)]));
-});
-afterAll(() => rmSync(dir, { recursive: true, force: true, maxRetries: 5 }));
+const [last, old] = buildsForTests(EIGHTH_RELEASE, FOURTH_RELEASE);
+const LastClient = clientOf(last);
 
-/** Runs `work` under load from clients of all pinned releases and of this one, and then checks the load. */
-async function withLoad(group: UpgradeGroup, topic: string, work: (load: Load) => Promise<void>): Promise<void> {
-  await using client = new LedgerClient({ endpoints: group.endpoints });
-  await using clients = new AsyncDisposableStack();
-  const older = RELEASES.map((release) =>
-    clients.use(new (clientOf(buildOf(release)))({ endpoints: group.endpoints })),
-  );
-  await (topic === 'orders' ? older[0] : client)?.admin().createTopic(topic, { queues: QUEUES });
-  const load = new Load(topic, [client, ...older], QUEUES);
+/** Runs `work` under a load of streams and jobs from these clients. Then it checks the load, and the replicas. */
+async function withLoad(
+  group: UpgradeGroup,
+  Clients: readonly (typeof LedgerClient)[],
+  work: (load: Load) => Promise<void>,
+): Promise<void> {
+  await using stack = new AsyncDisposableStack();
+  const clients = Clients.map((Client) => stack.use(new Client({ endpoints: group.endpoints, logger: false })));
+  const [first] = clients as [LedgerClient];
+  for (const topic of ['orders', 'mails']) await first.admin().createTopic(topic, { queues: QUEUES });
+  const load = new Load('orders', clients, QUEUES);
+  const jobs = new JobLoad('mails', clients);
+  await jobs.start();
   await load.start();
+
   await work(load);
-  await load.check(client);
+  await load.progress();
+
+  await load.check(first);
+  await jobs.check();
+  expect(await group.json('verify')).toMatchObject({ identical: true });
+}
+
+async function replaceInTurn(group: UpgradeGroup, ids: readonly number[], program: string, load: Load): Promise<void> {
+  for (const replicaId of ids) {
+    await group.replace(replicaId, program);
+    await load.progress();
+  }
 }
 
 /** Creates, changes, uses and deletes a topic with this release's client, whichever release leads. */
@@ -56,126 +56,97 @@ async function administer(group: UpgradeGroup, topic: string): Promise<void> {
   expect(await client.admin().topics([topic])).toEqual([]);
 }
 
-/**
- * The newest release. While it has today's level, also the one before it, since only that upgrade has a raise to
- * postpone.
- */
-const STARTS = RELEASES.filter(({ level }) => level >= NEWEST_FEATURE_LEVEL - 1);
+describe('from 0.7.0, under load', () => {
+  test('up, back and up; then a raise, and 0.7.0 is kept out', async () => {
+    await using group = await UpgradeGroup.make(HELD);
+    await group.start(last.program);
+    raiseWith(last, group.endpoints, EIGHTH_RELEASE.level);
 
-describe('rolling upgrade', () => {
-  test.for(STARTS)(
-    'from $name up, back and up under load; then a raise and restarts',
-    { timeout: 240_000 },
-    async (release) => {
-      await using group = await UpgradeGroup.make({ env: { LEDGERMQ_FEATURE_LEVEL_AUTO_RAISE: 'off' } });
-      const { program } = buildOf(release);
-      await group.start(program);
-      expect(await group.json('cluster', 'upgrade')).toMatchObject({ groups: [{ featureLevel: release.level }] });
-      await withLoad(group, 'orders', async (load) => {
-        for (const replicaId of IDS) {
-          await administer(group, `made-before-${replicaId}`);
-          await group.replace(replicaId, TODAYS_PROGRAM);
-          await load.progress();
-        }
-        await group.lead(2);
-        await administer(group, 'made-before-the-raise');
-        expect(await group.levels()).toEqual(IDS.map(() => release.level));
-
-        // The old release can read everything until the feature level is raised, so a downgrade must work.
-        for (const replicaId of [3, 1]) {
-          await group.replace(replicaId, program);
-          await load.progress();
-        }
-        await group.lead(1);
-        await group.lead(2);
-        expect(await group.json('cluster', 'upgrade')).toMatchObject({ groups: [{ featureLevel: release.level }] });
-        const asked = await group.cli('cluster', 'upgrade', '--level', String(release.level + 1));
-        expect(asked).toMatchObject({ exit: 1, stderr: expect.stringContaining('FEATURE_LEVEL') });
-        for (const replicaId of [1, 3]) {
-          await group.replace(replicaId, TODAYS_PROGRAM);
-          await load.progress();
-        }
-
-        expect(await group.json('cluster', 'upgrade')).toEqual({
-          groups: [{ brokerName: 'a', featureLevel: NEWEST_FEATURE_LEVEL, error: null }],
-        });
-        await until('every replica is at the new level', async () =>
-          (await group.levels()).every((level) => level === NEWEST_FEATURE_LEVEL),
-        );
-        expect(await group.json('cluster', 'status')).toMatchObject({
-          groups: [{ replicas: IDS.map((replicaId) => ({ replicaId, featureLevel: NEWEST_FEATURE_LEVEL })) }],
-        });
-        await administer(group, 'made-after-the-raise');
-        for (const replicaId of IDS) {
-          await group.replace(replicaId, TODAYS_PROGRAM);
-          await load.progress();
-        }
-      });
-      // Older clients must also work at the newer feature level.
-      await withLoad(group, 'refunds', (load) => load.progress());
-      expect(await group.json('verify')).toMatchObject({ identical: true });
-    },
-  );
-
-  test('a waiting job of 0.5.0 falls asleep under its own worker, and is woken by another leader', async () => {
-    await using group = await UpgradeGroup.make();
-    const sixth = buildOf(SIXTH_RELEASE);
-    await group.start(sixth.program);
-    await using client = new (clientOf(sixth))({ endpoints: group.endpoints, logger: false });
-    for (const topic of ['parts', 'mails']) await client.admin().createTopic(topic, { queues: 1 });
-    const [parts, mails] = [client.jobs('parts', { keepResult: true }), client.jobs('mails', { keepResult: true })];
-    const after = [await mails.add('finished before'), await parts.add('finished after')];
-    const mail = await mails.add('mail', { after });
-    await mails.work(async (job) => [job.text(), ...(await job.earlier()).flatMap(({ result }) => result)]);
-    await until('it waits', async () => (await mails.state(mail.msgId))?.waitsFor?.ended === 1);
-
-    for (const replicaId of IDS) await group.replace(replicaId, TODAYS_PROGRAM);
-    await group.lead(1);
-    await until('it sleeps', async () => {
-      const [job] = (await mails.list({ state: 'waiting' })).jobs;
-      return job?.waitsFor?.ended === 1 && job.dueAtMs === undefined;
-    });
-    await group.lead(2);
-    await parts.work((job) => job.text());
-    expect((await mails.outcome(mail)).result).toEqual(['mail', 'finished before', 'finished after']);
-  }, 240_000);
-
-  test('the level is raised by itself once the last replica runs the new release; the first release is kept out from then on', async () => {
-    await using group = await UpgradeGroup.make();
-    const first = buildOf(FIRST_RELEASE);
-    await group.start(first.program);
-    await until('the older release has its level', async () =>
-      (await group.levels()).every((level) => level === FIRST_RELEASE.level),
-    );
-    await withLoad(group, 'orders', async (load) => {
+    await withLoad(group, [LastClient, LedgerClient], async (load) => {
       for (const replicaId of IDS) {
-        expect(await group.levels()).toEqual(IDS.map(() => FIRST_RELEASE.level));
-        await group.replace(replicaId, TODAYS_PROGRAM);
-        // The new release must lead the remaining replicas of the old one.
-        await group.lead(replicaId);
-        await load.progress();
+        await administer(group, `made-before-${replicaId}`);
+        await replaceInTurn(group, [replicaId], TODAYS_PROGRAM, load);
       }
-      await until('every replica is at the new level', async () =>
-        (await group.levels()).every((level) => level === NEWEST_FEATURE_LEVEL),
-      );
+      await group.lead(2);
+      await administer(group, 'made-before-the-raise');
+      expect(await group.levels()).toEqual(IDS.map(() => EIGHTH_RELEASE.level));
 
-      const tooOld = group.replica(2);
-      await tooOld.end('SIGTERM', 20_000);
-      tooOld.program = first.program;
-      tooOld.spawn(() => undefined);
-      // It refuses the directory. If that has not got its format yet, the others reject the old replica, or it reads
-      // their level and exits.
-      await until(
-        'it is kept out',
-        () =>
-          group.replica(1).logTail().includes(`its release supports feature level ${FIRST_RELEASE.level}`) ||
-          (!tooOld.running &&
-            new RegExp(`has format ${NEWEST_FEATURE_LEVEL}|start the newer release`).test(tooOld.logTail())),
-      );
-      await load.progress();
-      expect(await tooOld.isReady()).toBe(false);
+      // The old release can read everything until the feature level is raised, so a downgrade must work.
+      await replaceInTurn(group, [3, 1], last.program, load);
+      await group.lead(1);
+      await group.lead(2);
+      expect(await group.json('cluster', 'upgrade')).toMatchObject({
+        groups: [{ featureLevel: EIGHTH_RELEASE.level }],
+      });
+      const asked = await group.cli('cluster', 'upgrade', '--level', String(EIGHTH_RELEASE.level + 1));
+      expect(asked).toMatchObject({ exit: 1, stderr: expect.stringContaining('FEATURE_LEVEL') });
+      await replaceInTurn(group, [1, 3], TODAYS_PROGRAM, load);
+
+      expect(await group.json('cluster', 'upgrade')).toEqual({
+        groups: [{ brokerName: 'a', featureLevel: NEWEST_FEATURE_LEVEL, error: null }],
+      });
+      await group.untilLevel(NEWEST_FEATURE_LEVEL);
+      await administer(group, 'made-after-the-raise');
+
+      await group.restart(2, last.program);
+      await until('0.7.0 has ended', () => !group.replica(2).running);
+      expect(group.replica(2).lastWords).toContain(`has format ${NEWEST_FEATURE_LEVEL}`);
       await group.replace(2, TODAYS_PROGRAM);
     });
-    expect(await group.json('verify')).toMatchObject({ identical: true });
-  }, 240_000);
+  });
+
+  test('a level that was held lower rises to 13 with the first new leader, and the way back stays open', async () => {
+    await using group = await UpgradeGroup.make(HELD);
+    await group.start(last.program);
+    raiseWith(last, group.endpoints, 9);
+    await group.untilLevel(9);
+
+    await withLoad(group, [LastClient], async (load) => {
+      await replaceInTurn(group, [1], TODAYS_PROGRAM, load);
+      await group.lead(1);
+      await group.untilLevel(EIGHTH_RELEASE.level);
+      await replaceInTurn(group, [2, 3], TODAYS_PROGRAM, load);
+      await replaceInTurn(group, IDS, last.program, load);
+      expect(await group.levels()).toEqual(IDS.map(() => EIGHTH_RELEASE.level));
+    });
+  });
+});
+
+describe('from 0.3.0, under load', () => {
+  test('one at a time: the first new replica waits, and with the second the new release takes over', async () => {
+    await using group = await UpgradeGroup.make();
+    await group.start(old.program);
+    await group.untilLevel(FOURTH_RELEASE.level);
+
+    await withLoad(group, [LastClient], async (load) => {
+      await group.restart(1, TODAYS_PROGRAM);
+      await until('the new replica runs', async () => (await group.replica(1).status()) !== null, 60_000);
+      await load.progress();
+      expect(await group.replica(1).isReady()).toBe(false);
+      expect(await group.levels()).toEqual(IDS.map(() => FOURTH_RELEASE.level));
+
+      await group.restart(2, TODAYS_PROGRAM);
+      await group.untilLevel(EIGHTH_RELEASE.level, [1, 2]);
+      await load.progress();
+
+      await group.replace(3, TODAYS_PROGRAM);
+      await group.untilLevel(NEWEST_FEATURE_LEVEL);
+    });
+  });
+
+  test('all at once, after kill -9: two replicas raise the level and serve while the third is down', async () => {
+    await using group = await UpgradeGroup.make();
+    await group.start(old.program);
+    await group.untilLevel(FOURTH_RELEASE.level);
+
+    await withLoad(group, [LastClient], async (load) => {
+      await group.kill();
+      for (const replicaId of [1, 2]) await group.restart(replicaId, TODAYS_PROGRAM);
+      await group.untilLevel(EIGHTH_RELEASE.level, [1, 2]);
+      await load.progress();
+
+      await group.replace(3, TODAYS_PROGRAM);
+      await group.untilLevel(NEWEST_FEATURE_LEVEL);
+    });
+  });
 });

@@ -7,7 +7,7 @@ import { httpGet } from '../../../src/cli/local/local-ports.ts';
 import { type ClientOptions, LedgerClient } from '../../../src/index.ts';
 import { authority } from '../../tools/support/certificates.ts';
 import { until } from '../e2e/test-cluster.ts';
-import { clientOf, FIRST_RELEASE, TODAYS_PROGRAM, unpackBuild } from './builds.ts';
+import { clientOf, EIGHTH_RELEASE, TODAYS_PROGRAM, unpackBuild } from './builds.ts';
 import { Load } from './load.ts';
 import { UpgradeGroup } from './upgrade-group.ts';
 
@@ -19,10 +19,10 @@ const ADMIN_PASSWORD = 'battery staple';
 /**
  * Follows docs/operations/security.md ("Secure a running cluster"). The settings of the step before are the way back.
  */
-test('a cluster of the first release is upgraded, secured and opened again under load', async () => {
+test('a cluster of 0.7.0 is upgraded, secured and opened again under load', async () => {
   const dir = mkdtempSync(join(tmpdir(), 'ledgermq-securing-'));
   onTestFinished(() => rmSync(dir, { recursive: true, force: true, maxRetries: 5 }));
-  const pinned = unpackBuild(FIRST_RELEASE, dir);
+  const pinned = unpackBuild(EIGHTH_RELEASE, dir);
   const PinnedClient = clientOf(pinned);
   const issuer = authority();
   const { cert, key } = issuer.issue({ names: ['127.0.0.1'] });
@@ -63,9 +63,7 @@ test('a cluster of the first release is upgraded, secured and opened again under
   const former = new Load('orders', [plain, older], QUEUES);
   await former.start();
   await group.replaceAll(TODAYS_PROGRAM);
-  await until('every replica is at the new level', async () =>
-    (await group.levels()).every((level) => level === NEWEST_FEATURE_LEVEL),
-  );
+  await group.untilLevel(NEWEST_FEATURE_LEVEL);
   await group.replaceAll(TODAYS_PROGRAM, between);
   await former.progress();
 

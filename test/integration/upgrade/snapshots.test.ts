@@ -1,10 +1,7 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
 import { LedgerClient } from '../../../src/index.ts';
 import { MIB, until } from '../e2e/test-cluster.ts';
-import { FIRST_RELEASE, TODAYS_PROGRAM, unpackBuild } from './builds.ts';
+import { EIGHTH_RELEASE, TODAYS_PROGRAM, unpackBuild } from './builds.ts';
 import { UpgradeGroup } from './upgrade-group.ts';
 
 const BODY_BYTES = 512 * 1024;
@@ -12,12 +9,11 @@ const BODY_BYTES = 512 * 1024;
 const WRITTEN_BYTES = 80 * MIB;
 
 test('a replica behind the log’s start gets its state and log from a leader of the other release, both ways', async () => {
-  const dir = mkdtempSync(join(tmpdir(), 'ledgermq-builds-'));
-  onTestFinished(() => rmSync(dir, { recursive: true, force: true, maxRetries: 5 }));
-  const pinned = unpackBuild(FIRST_RELEASE, dir).program;
   const flags = { 'retention-bytes': '32MiB', 'snapshot-interval-bytes': '16MiB' };
-  await using group = await UpgradeGroup.make({ flags, env: { LEDGERMQ_FEATURE_LEVEL_AUTO_RAISE: 'off' } });
+  await using group = await UpgradeGroup.make({ flags });
+  const pinned = unpackBuild(EIGHTH_RELEASE, group.dir).program;
   await group.start(pinned);
+  await group.untilLevel(EIGHTH_RELEASE.level);
   await using client = new LedgerClient({ endpoints: group.endpoints });
   await client.admin().createTopic('orders', { queues: 2 });
   // Without compression, the log grows by the size of the bodies.
@@ -44,4 +40,4 @@ test('a replica behind the log’s start gets its state and log from a leader of
   // The older release must accept the snapshots and derived files that this one saved.
   await group.replace(3, pinned);
   expect(await group.json('verify')).toMatchObject({ identical: true });
-}, 120_000);
+});

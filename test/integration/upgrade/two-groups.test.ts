@@ -1,6 +1,5 @@
-import { execFileSync } from 'node:child_process';
+import { factsOf, unpack } from './pinned-files.ts';
 import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
 import type { LocalReplica } from '../../../src/cli/local/local-replica.ts';
@@ -133,11 +132,10 @@ async function finishMove(client: LedgerClient, { delayed }: PinnedGroups): Prom
 test.each(RELEASES.filter(({ level }) => level >= 12))(
   'two broker groups of $name, killed with -9, keep their shift, their seals and their moved queue',
   async ({ name }) => {
-    const path = join(import.meta.dirname, 'builds', `${name}-groups`);
-    const pinned = JSON.parse(readFileSync(`${path}.json`, 'utf8')) as PinnedGroups;
+    const pinned = factsOf<PinnedGroups>(`${name}-groups`);
     // At this time nothing has expired, and the delayed job is not due.
     await using groups = await TwoGroups.make(shiftedClock(pinned.writtenAtMs + 60_000 - Date.now()));
-    execFileSync('tar', ['-xzf', `${path}.tar.gz`, '-C', groups.dir]);
+    unpack(`${name}-groups`, groups.dir);
     await expectPinnedStates(groups, pinned);
 
     await groups.start(TODAYS_PROGRAM);

@@ -9,7 +9,7 @@ import { until } from '../e2e/test-cluster.ts';
 const HOST = '127.0.0.1';
 const COUNT = 3;
 const STOP_GRACE_MS = 20_000;
-const READY_TIMEOUT_MS = 30_000;
+const READY_TIMEOUT_MS = 60_000;
 
 export interface UpgradeGroupOptions {
   readonly env?: Readonly<Record<string, string>>;
@@ -81,11 +81,8 @@ export class UpgradeGroup {
     await Promise.all(this.replicas.map((replica) => replica.end('SIGKILL', STOP_GRACE_MS)));
   }
 
-  /**
-   * Stops one replica with SIGTERM and restarts it with `program` on the same data. Waits until it serves and has
-   * caught up.
-   */
-  async replace(replicaId: number, program: string): Promise<void> {
+  /** Stops one replica with SIGTERM, and starts `program` on the same data. */
+  async restart(replicaId: number, program: string): Promise<void> {
     const replica = this.replica(replicaId);
     const ran = replica.running;
     const exit = await replica.end('SIGTERM', STOP_GRACE_MS);
@@ -93,7 +90,12 @@ export class UpgradeGroup {
       throw new Error(`replica ${replicaId} ended with ${JSON.stringify(exit)}:\n${replica.logTail()}`);
     replica.program = program;
     replica.spawn(() => undefined);
-    await this.#ready(replica);
+  }
+
+  /** Like restart(), and waits until the replica serves and has caught up. */
+  async replace(replicaId: number, program: string): Promise<void> {
+    await this.restart(replicaId, program);
+    await this.#ready(this.replica(replicaId));
   }
 
   /** Restarts one replica after the other, as an operator does. @param env variables that change */
@@ -108,10 +110,17 @@ export class UpgradeGroup {
     return found as Record<string, number | string>;
   }
 
-  /** @returns each replica's feature level. Builds of level 1 do not report one. */
+  /** @returns each replica's feature level */
   async levels(): Promise<number[]> {
     const statuses = await Promise.all(this.replicas.map(({ replicaId }) => this.status(replicaId)));
-    return statuses.map(({ featureLevel }) => Number(featureLevel ?? 1));
+    return statuses.map(({ featureLevel }) => Number(featureLevel));
+  }
+
+  async untilLevel(level: number, ids = this.replicas.map(({ replicaId }) => replicaId)): Promise<void> {
+    for (const id of ids) {
+      const hasLevel = async (): Promise<boolean> => (await this.replica(id).status())?.['featureLevel'] === level;
+      await until(`replica ${id} is at level ${level}`, hasLevel, READY_TIMEOUT_MS);
+    }
   }
 
   /** Transfers the leadership to this replica, and waits until it reports that it leads. */

@@ -5,7 +5,7 @@
  * in every type that mentions the class. So each public type `X` of the release is renamed to `ReleasedX`, and the name
  * `X` then means today's type, as it does in a user's program after the upgrade.
  */
-import { existsSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import ts from 'typescript';
 import { compile, STRICT } from '../compile.ts';
@@ -32,10 +32,7 @@ const assigning = (from: string, to: string): string => `(value: ${from}): ${to}
  * @returns the compiler's message for each use that no longer compiles
  */
 export function brokenUses(dir: string): Map<string, string> {
-  const entries = Object.entries(ENTRY_POINTS).flatMap(([name, module]) => {
-    const file = join(dir, `${name}.d.ts`);
-    return existsSync(file) ? [{ file, module }] : [];
-  });
+  const entries = Object.entries(ENTRY_POINTS).map(([name, module]) => ({ file: join(dir, `${name}.d.ts`), module }));
   const program = ts.createProgram(
     entries.map(({ file }) => file),
     { ...STRICT, types: [] },
