@@ -35,8 +35,6 @@ export interface StageGroup {
   readonly endpoints: readonly string[];
   /** Number of elections that produced a leader. */
   readonly terms: number;
-  /** Whether the group has the newest feature level. */
-  readonly isRaised: boolean;
   readonly referee: { readonly account: AccountChecker };
   /** null if the winner of the newest election does not lead. */
   leaderTime(): LeaderTime | null;

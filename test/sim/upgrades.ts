@@ -1,5 +1,5 @@
 import { NO_METRICS } from '../../src/broker/ports.ts';
-import { FIRST_FEATURE_LEVEL } from '../../src/broker/settings/state/feature-level.ts';
+import { LOWEST_SERVED_LEVEL } from '../../src/broker/settings/state/feature-level.ts';
 import type { StartBroker } from './broker-hook.ts';
 import { startWith } from './broker-process.ts';
 
@@ -10,12 +10,12 @@ export interface UpgradingBrokers {
   readonly startBroker: StartBroker;
   /** Number of broker starts with the older release and with the current one. */
   readonly started: { old: number; upgraded: number };
-  /** Number of logged raises of the feature level. */
+  /** Number of logged raises beyond the level of the older release. */
   readonly raises: number;
 }
 
 /**
- * Starts replicas with a release of the first feature level, and with the current one from their second or third start
+ * Starts replicas with the feature level of the last release, and with the current one from their second or third start
  * on.
  */
 export function upgradingBrokers(seed: number): UpgradingBrokers {
@@ -35,12 +35,12 @@ export function upgradingBrokers(seed: number): UpgradingBrokers {
       const old = life <= 1 + ((seed + config.replicaId) % MAX_OLD_LIVES);
       counts.started[old ? 'old' : 'upgraded']++;
       const seen = (what: string, fields: object): void => {
-        if (what === 'feature level raised') counts.raises++;
+        if (what === 'feature level raised' && 'to' in fields && fields.to !== LOWEST_SERVED_LEVEL) counts.raises++;
         event(what, fields);
       };
       const metrics = { ...NO_METRICS, event: seen };
       return startWith(
-        { metrics, ...(old ? { newestFeatureLevel: FIRST_FEATURE_LEVEL } : {}) },
+        { metrics, ...(old ? { newestFeatureLevel: LOWEST_SERVED_LEVEL } : {}) },
         io,
         config,
         ended,

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { LOSSES, type Loss, lostEnd } from '../../sim/standby/lost-end.ts';
-import { forced, planned } from '../../sim/standby/scenarios.ts';
+import { planned } from '../../sim/standby/scenarios.ts';
 import { TwoSites } from '../../sim/standby/two-sites.ts';
 import { seedsOr } from '../../tools/seeds/chosen.ts';
 
@@ -18,14 +18,10 @@ test.each<Loss>(['a forced promotion', 'a recovery', 'a restore', 'a take-back a
   (loss) => expect(lostEnd(1, loss, true)).rejects.toThrow(/ownStore, (brokerStore, )?pull lack messages/),
 );
 
-test.each([
-  ['a planned promotion', planned, 12],
-  ['a forced promotion below feature level 12', forced, 11],
-])('%s shifts nothing', TIMEOUT, async (_, promotion, level) => {
-  using world = new TwoSites(1, { newestFeatureLevel: { east: level } });
+test('a planned promotion shifts nothing', TIMEOUT, async () => {
+  using world = new TwoSites(1);
   await world.install();
-  if (promotion === forced) for (const host of world.hosts('east')) world.kill(host);
-  await world.run('west', promotion);
+  await world.run('west', planned);
   await world.untilServing('west');
 
   expect(world.leader('west')?.stateMachine?.shift.current).toBe(0);

@@ -483,16 +483,6 @@ describe('a forced promotion', () => {
     expect(tail?.history).not.toBe(history);
   });
 
-  test('bars a former site that cannot commit its stop, and `standby rejoin` says why it waits', async () => {
-    using world = await running({ ...ALONE, newestFeatureLevel: { east: 10 } });
-    await world.run('west', forced);
-    await world.until('east is barred', () => world.report('east-a1')?.member?.role === 'barred');
-    await expect(world.run('east', (site) => rejoin(site, { isForced: false, timeoutMs: 5_000 }))).rejects.toThrow(
-      /its leader cannot commit that it has stopped.*feature level/,
-    );
-    await world.application.untilServed();
-  });
-
   test('that is cancelled says what keeps the replicas', async () => {
     using world = await running(ALONE);
     world.kill('east-a1');

@@ -51,7 +51,7 @@ test.each([
   ['0.6.0', seventh],
   ['0.3.0', fourth],
 ])("today's broker refuses the client of %s, which shows the reason", async (version, build) => {
-  await using broker = await OneBroker.start();
+  await using broker = await OneBroker.start(() => ({}));
   await using client = new (clientOf(build))({ endpoints: broker.endpoint, logger: false });
   const reason = async (): Promise<string> =>
     await client.connect({ timeoutMs: 500 }).then(

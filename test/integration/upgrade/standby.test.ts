@@ -40,8 +40,9 @@ test.each(['standby', 'site that serves'])(
     if (first !== 'standby') {
       await east.stop();
       await east.start(TODAYS_PROGRAM);
-      const namesLevel = async (): Promise<boolean> => (await standby('status')).stdout.includes('feature level');
-      await until('west stops before the raise', namesLevel, TIMEOUT_MS);
+      await expect
+        .poll(async () => JSON.stringify(await standby('status')), { timeout: TIMEOUT_MS })
+        .toMatch(/supports only 12; upgrade this site/);
     }
     await west.stop();
     await send('between');

@@ -43,8 +43,6 @@ export interface TwoSitesOptions {
   readonly config?: Partial<BrokerConfig>;
   /** Further options of each server. */
   readonly server?: (io: Io) => ServerOptions;
-  /** Of a site with an older release. */
-  readonly newestFeatureLevel?: Partial<Record<string, number>>;
 }
 
 /**
@@ -161,7 +159,6 @@ export class TwoSites implements Disposable {
     if (this.machine(host).alive) return;
     const config = { ...this.configOf(host), ...more };
     this.#configs.set(host, config);
-    const newestFeatureLevel = this.#options.newestFeatureLevel?.[config.clusterId];
     const run = async (io: Io): Promise<never> => {
       for (;;) {
         const server = new Server(config, io, {
@@ -171,7 +168,6 @@ export class TwoSites implements Disposable {
           archiveStore: this.#storeOf(config.clusterId as SiteName, io, host),
           archiveKeys: KEYS,
           archiveChunkBytes: 96 * KIB,
-          ...(newestFeatureLevel !== undefined && { newestFeatureLevel }),
           ...this.#options.server?.(io),
           onEvent: (name) => {
             this.events.push(`${host}: ${name}`);

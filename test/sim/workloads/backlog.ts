@@ -68,7 +68,6 @@ async function produce(io: Io, stage: Stage, referee: BacklogReferee, fillBytes:
   if (!referee.isSet) {
     const brokerNames = stage.groups.map(({ brokerName }) => brokerName);
     await insist(io, () => admin.createTopic(TOPIC, { queues: QUEUES }, brokerNames));
-    while (!stage.groups.every(({ isRaised }) => isRaised)) await sleep(io, 100);
     // An offset in one queue claims the others too.
     for (const brokerName of brokerNames)
       for (const group of [FORGOTTEN, MONTHLY, STUCK])

@@ -77,8 +77,6 @@ async function produce(io: Io, stage: Stage, referee: PoisonReferee): Promise<vo
   const prng = new Prng(io.random.u32());
   const client = clientOf(io, stage);
   await ensureTopic(io, client, TOPIC, QUEUES);
-  // At the first feature levels, each death is an ordinary failed attempt.
-  while (stage.open && !stage.groups.every(({ isRaised }) => isRaised)) await sleep(io, 100);
   const next = (number: number, n: number): Message => {
     const isPoison = prng.chance(0.15) && referee.poisonLeft-- > 0;
     return { topic: TOPIC, body: encodeBody(number, 0, n, 0), ...(isPoison && { tag: POISON }) };

@@ -57,8 +57,6 @@ async function produce(io: Io, stage: Stage, referee: RepeatReferee): Promise<vo
   const client = clientOf(io, stage);
   await ensureTopic(io, client, TOPIC, QUEUES);
   const producer = client.producer();
-  // Below the newest feature level a repeated request is a new one.
-  while (stage.open && !stage.groups.every(({ isRaised }) => isRaised)) await sleep(io, 100);
   while (stage.open) {
     producer
       .send({ topic: TOPIC, body: 'x' })

@@ -117,8 +117,7 @@ async function work(io: Io, stage: Stage, referee: ReservationReferee): Promise<
       throw new Error('once more');
     }
     ended.add(msgId);
-    const isRaised = stage.groups.some((group) => group.brokerName === brokerName && group.isRaised);
-    if (isRaised && prng.chance(0.2)) throw new NonRetryableError(`given up: ${msgId}`);
+    if (prng.chance(0.2)) throw new NonRetryableError(`given up: ${msgId}`);
   };
   const options = { invisibleMs: INVISIBLE_MS, maxAttempts: 1_000, retryBackoffCapMs: 1_000, onError: () => {} };
   const consumer = client.popConsumer({ group: GROUP, topic: TOPIC, consumeFromWhere: 'first', ...options, handler });

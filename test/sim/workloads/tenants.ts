@@ -4,7 +4,6 @@ import type { LedgerClient } from '../../../src/client/ledger-client.ts';
 import type { PoppedMessage } from '../../../src/client/pop/popped-message.ts';
 import type { SendResult } from '../../../src/client/types.ts';
 import type { Io } from '../../../src/io/io.ts';
-import { LedgerError } from '../../../src/protocol/errors.ts';
 import type { Stage } from '../actors.ts';
 import { FairLog, type Judge } from '../checkers/fair-log.ts';
 import { KeyFairnessChecker } from '../checkers/key-fairness.ts';
@@ -211,12 +210,7 @@ async function operate(io: Io, stage: Stage, referee: TenantsReferee, perKey: Ke
   };
   for (await sleep(io, prng.exponential(500)); stage.open; await sleep(io, prng.exponential(2_000)))
     await change().catch(unlessLedgerError);
-  await insist(io, () => admin.limitGroup(LIMITED, TOPIC, { fair: true }).catch(unlessTooOld));
-}
-
-/** Some runs end below the feature level of fairness. */
-function unlessTooOld(error: unknown): void {
-  if (!(error instanceof LedgerError && error.code === 'FEATURE_LEVEL')) throw error;
+  await insist(io, () => admin.limitGroup(LIMITED, TOPIC, { fair: true }));
 }
 
 export function makeTenants(prng: Prng, brokerNames: readonly string[]): Workload {
