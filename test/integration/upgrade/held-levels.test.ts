@@ -95,6 +95,7 @@ test.each(HELD_LEVELS)(
       minOffset: SENT.length,
       maxOffset: SENT.length,
     });
+    await expect.poll(() => client.admin().backlogPolicies()).toMatchObject({ brokerGroups: [{ general: 'keep' }] });
     for (const topic of BUSY_TOPICS) await checkMessages(client, topic);
     if (!hasDelays(level)) return;
     for (const topic of BUSY_TOPICS) await checkWork(client, topic, level);

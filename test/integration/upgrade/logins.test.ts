@@ -58,5 +58,5 @@ test.each([
       () => 'connected',
       (error: Error) => error.message,
     );
-  await expect.poll(reason).toMatch(new RegExp(`${version}.*0\\.7\\.0`));
+  await expect.poll(reason).toContain(`0.7.0 or newer, but this one is ledgermq-node/${version}`);
 });

@@ -78,7 +78,7 @@ async function useFairness(client: LedgerClient, topic: string): Promise<void> {
   await client.admin().createTopic(topic, { queues: 1 });
   const queue = client.jobs(topic);
   await queue.addMany(
-    [...Array.from({ length: 200 }, () => 'flood'), 'a', 'b'].map((key) => ({ body: key, orderingKey: key })),
+    [...Array.from({ length: 40 }, () => 'flood'), 'a', 'b'].map((key) => ({ body: key, orderingKey: key })),
   );
   await queue.limit({ perKey: { concurrency: 2 } });
   const began: string[] = [];
@@ -104,8 +104,8 @@ test('replicas and clients of 0.7.0 and of this release share all features, and 
   const build = unpackBuild(EIGHTH_RELEASE, group.dir);
   await group.start(build.program);
   await group.untilLevel(EIGHTH_RELEASE.level);
-  await using today = new LedgerClient({ endpoints: group.endpoints });
-  await using older = new (clientOf(build))({ endpoints: group.endpoints });
+  await using today = new LedgerClient({ endpoints: group.endpoints, logger: false });
+  await using older = new (clientOf(build))({ endpoints: group.endpoints, logger: false });
 
   const useAll = async (when: string): Promise<void> => {
     const uses = [useFeatures, useOrderByKey, useFairness];

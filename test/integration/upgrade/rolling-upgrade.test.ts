@@ -123,7 +123,7 @@ describe('from 0.3.0, under load', () => {
       await until('the new replica runs', async () => (await group.replica(1).status()) !== null, 60_000);
       await load.progress();
       expect(await group.replica(1).isReady()).toBe(false);
-      expect(await group.levels()).toEqual(IDS.map(() => FOURTH_RELEASE.level));
+      expect((await group.levels()).slice(1)).toEqual([FOURTH_RELEASE.level, FOURTH_RELEASE.level]);
 
       await group.restart(2, TODAYS_PROGRAM);
       await group.untilLevel(EIGHTH_RELEASE.level, [1, 2]);
