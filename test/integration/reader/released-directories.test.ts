@@ -1,5 +1,3 @@
-import { factsOf } from '../upgrade/pinned-files.ts';
-import type { KeptIds } from '../upgrade/data-features.ts';
 import { createHash } from 'node:crypto';
 import {
   closeSync,
@@ -27,6 +25,8 @@ import { tempDisk } from '../../tools/support/temp-disk.ts';
 import { cli } from '../../unit/cli/run.ts';
 import { RELEASES, type Release, unpackData } from '../upgrade/builds.ts';
 import { MESSAGES, messageOf, QUEUES, queueOf } from '../upgrade/data-content.ts';
+import type { KeptIds } from '../upgrade/data-features.ts';
+import { factsOf } from '../upgrade/pinned-files.ts';
 
 const SLOW = { timeout: 120_000 };
 const [FIRST] = RELEASES as readonly [Release, ...Release[]];

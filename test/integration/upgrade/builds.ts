@@ -1,11 +1,11 @@
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { afterAll } from 'vitest';
-import { unpack } from './pinned-files.ts';
 import { createRequire } from 'node:module';
+import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
+import { afterAll } from 'vitest';
 import type { LedgerClient } from '../../../src/index.ts';
+import { unpack } from './pinned-files.ts';
 
 const ROOT = resolve(import.meta.dirname, '../../..');
 

@@ -1,4 +1,3 @@
-import { factsOf } from './pinned-files.ts';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -45,6 +44,7 @@ import {
   type Level13Ids,
   LONGEST_DELAY_MS,
 } from './data-level-13.ts';
+import { factsOf } from './pinned-files.ts';
 
 const idsOf = ({ name }: Release): unknown => factsOf(`${name}-data`);
 

@@ -15,10 +15,10 @@ import {
   TODAYS_PROGRAM,
   unpackBuild,
 } from './builds.ts';
-import { factsOf, unpack } from './pinned-files.ts';
 import { checkLevel10, finishLevel10, type Level10Ids } from './data-level-10.ts';
 import { checkLevel11, finishLevel11, keepLevel11, type Level11Ids } from './data-level-11.ts';
 import { crashWithDeferredWrites, DEFERRED_QUEUE, deferredBody, onlyInRing } from './deferred-crash.ts';
+import { factsOf, unpack } from './pinned-files.ts';
 import { UpgradeGroup } from './upgrade-group.ts';
 
 interface PinnedRings extends Level10Ids, Level11Ids {

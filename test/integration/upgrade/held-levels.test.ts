@@ -37,9 +37,10 @@ async function checkWork(client: LedgerClient, topic: string, level: number): Pr
   const { strict, workers, tills } = groupsOf(topic);
   const admin = client.admin();
   for (const group of [strict, workers]) {
-    const letters = await Array.fromAsync(admin.deadLetters(group));
-    expect(texts(letters.map(({ message }) => message))).toEqual(['dead']);
-    if (level >= 7) expect(letters[0]?.reason).toContain(REASON);
+    const letters: unknown[] = [];
+    for await (const { message, reason } of admin.deadLetters(group)) letters.push([message.text(), reason ?? '']);
+    // Level 7 brought the reasons.
+    expect(letters).toEqual([['dead', expect.stringContaining(level >= 7 ? REASON : '')]]);
   }
   expect(await admin.pendingTransactions()).toContainEqual(expect.objectContaining({ producerGroup: tills, topic }));
 

@@ -2,8 +2,6 @@ import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { OneReplica } from './one-replica.ts';
-import { pin } from './pinned-files.ts';
 import { until } from '../e2e/test-cluster.ts';
 import { clientOf, RELEASES, shiftedClock, unpackBuild } from './builds.ts';
 import { COMMITTED, MESSAGES, messageOf, QUEUES } from './data-content.ts';
@@ -15,6 +13,8 @@ import { keepLevel10 } from './data-level-10.ts';
 import { keepLevel11 } from './data-level-11.ts';
 import { expectLevel12In, leaveLevel12 } from './data-level-12.ts';
 import { expectLevel13In, leaveLevel13 } from './data-level-13.ts';
+import { OneReplica } from './one-replica.ts';
+import { pin } from './pinned-files.ts';
 
 /**
  * Usage: node test/integration/upgrade/pin-data.ts BUILD. Creates builds/BUILD-data.tar.gz: a data directory of that

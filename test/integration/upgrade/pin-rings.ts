@@ -1,9 +1,9 @@
 import { basename } from 'node:path';
-import { pin } from './pinned-files.ts';
 import { clientOf, RELEASES, unpackBuild } from './builds.ts';
 import { keepLevel10 } from './data-level-10.ts';
 import { keepLevel11 } from './data-level-11.ts';
 import { crashWithDeferredWrites } from './deferred-crash.ts';
+import { pin } from './pinned-files.ts';
 import { UpgradeGroup } from './upgrade-group.ts';
 
 /**

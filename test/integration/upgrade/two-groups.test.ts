@@ -1,4 +1,3 @@
-import { factsOf, unpack } from './pinned-files.ts';
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
@@ -19,6 +18,7 @@ import {
   SEALED_KEYS,
   SHIFTED_QUEUE,
 } from './groups-content.ts';
+import { factsOf, unpack } from './pinned-files.ts';
 import { storedState } from './stored-state.ts';
 import { TwoGroups } from './two-groups.ts';
 
