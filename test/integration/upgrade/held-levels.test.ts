@@ -20,6 +20,7 @@ import { OneReplica } from './one-replica.ts';
 import { factsOf, unpack } from './pinned-files.ts';
 
 const queueOf = (topic: string) => ({ topic, brokerName: 'a', queueId: 0 });
+const sorted = (lines: readonly string[]): string[] => lines.toSorted((a, b) => a.localeCompare(b));
 
 /** Today's state machine must come to the states that 0.7.0 has saved. */
 async function expectSoundLog(dataDir: string, featureLevel: number): Promise<void> {
@@ -76,8 +77,8 @@ async function finishWork(client: LedgerClient, topic: string): Promise<void> {
   await Promise.all([stream.start(), worker.start()]);
 
   await until(`all of ${topic} is handled`, () => streamed.length >= 3 && popped.length >= 4);
-  expect(streamed.sort()).toEqual(['delayed 0', 'marker 0', 'retried 1']);
-  expect(popped.sort()).toEqual(['delayed 0', expect.stringMatching(/^held [01]$/), 'marker 0', 'retried 1']);
+  expect(sorted(streamed)).toEqual(['delayed 0', 'marker 0', 'retried 1']);
+  expect(sorted(popped)).toEqual(['delayed 0', expect.stringMatching(/^held [01]$/), 'marker 0', 'retried 1']);
 }
 
 test.each(HELD_LEVELS)(

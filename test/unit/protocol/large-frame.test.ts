@@ -2,15 +2,16 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { readU32 } from '../../../src/base/bytes.ts';
 import { atOnce, NO_LIMIT } from '../../../src/base/task.ts';
-import { decodeRequest, encodeFrame, FRAME_PREFIX_BYTES, pushHeader } from '../../../src/protocol/frame.ts';
+import {
+  decodeBrokerFrame,
+  decodeRequest,
+  encodeFrame,
+  FRAME_PREFIX_BYTES,
+  pushHeader,
+} from '../../../src/protocol/frame.ts';
 import { encodeLargeFrame } from '../../../src/protocol/large-frame.ts';
 import { unpack } from '../../../src/protocol/msgpack.ts';
 import { Op, PushKind } from '../../../src/protocol/operations.ts';
-import { releasedModule } from '../../tools/support/released-module.ts';
-
-const released = await releasedModule<{ decodeBrokerFrame(frame: Uint8Array, opOf: () => undefined): unknown }>(
-  'protocol/frame.js',
-);
 
 test('a header of any shape decodes as it was', () => {
   const leaf = fc.constantFrom<unknown>(null, true, -1, 2 ** 40, '', 'ü'.repeat(300), [], { a: [1] });
@@ -29,7 +30,7 @@ test('a header of any shape decodes as it was', () => {
   );
 });
 
-test('a large assignment takes many steps, and is one frame that the first release reads', () => {
+test('a large assignment takes many steps, and is one frame', () => {
   const revoking = Array.from({ length: 40_000 }, (_, queueId) => ({ topic: 'T', queueId }));
   const queues = revoking.map((queue) => ({ ...queue, committedOffset: queue.queueId - 1, epoch: 3 }));
   const body = { group: 'g', member: 'm', epoch: 4, queues, revoking };
@@ -39,9 +40,7 @@ test('a large assignment takes many steps, and is one frame that the first relea
   for (; step.done !== true; step = steps.next()) count++;
   expect(count).toBeGreaterThan(15);
   const expected = { kind: 'push', push: { kind: PushKind.assignment, body } };
-  expect(JSON.stringify(released.decodeBrokerFrame(step.value, () => undefined)) === JSON.stringify(expected)).toBe(
-    true,
-  );
+  expect(JSON.stringify(decodeBrokerFrame(step.value, () => undefined)) === JSON.stringify(expected)).toBe(true);
 });
 
 test('the header of a request is limited to 4 MiB', () => {

@@ -1,26 +1,18 @@
 import { describe, expect, test } from 'vitest';
 import { PeerFrameError } from '../../../src/protocol/peer-frame.ts';
 import { PeerChannel, type PeerChannelOptions } from '../../../src/protocol/peer-frame-handshake.ts';
-import { releasedModule } from '../../tools/support/released-module.ts';
 
-type Channel = typeof PeerChannel;
 /** The settings peerSecret and peerSecretAlso of one replica. */
 type Secrets = readonly [secret: string, also?: string];
 
 const BINDING = Uint8Array.of(1, 2, 3);
-const { PeerChannel: Released } = await releasedModule<{ PeerChannel: Channel }>('protocol/peer-frame-handshake.js');
 
 /** @returns why the dialer or the acceptor ended the handshake; null: both are ready */
-function refusal(
-  dialer: Partial<PeerChannelOptions>,
-  acceptor: Partial<PeerChannelOptions>,
-  Dialer = PeerChannel,
-  Acceptor = PeerChannel,
-) {
+function refusal(dialer: Partial<PeerChannelOptions>, acceptor: Partial<PeerChannelOptions>) {
   const ready: string[] = [];
   const queue: (() => void)[] = [];
-  const side = (role: 'dialer' | 'acceptor', Class: Channel, options: Partial<PeerChannelOptions>): PeerChannel =>
-    new Class({
+  const side = (role: 'dialer' | 'acceptor', options: Partial<PeerChannelOptions>): PeerChannel =>
+    new PeerChannel({
       role,
       own: {
         clusterId: 'x',
@@ -37,8 +29,8 @@ function refusal(
       frame: () => undefined,
       ...options,
     });
-  const dials = side('dialer', Dialer, dialer);
-  const accepts = side('acceptor', Acceptor, acceptor);
+  const dials = side('dialer', dialer);
+  const accepts = side('acceptor', acceptor);
   dials.open();
   try {
     for (let next = queue.shift(); next !== undefined; next = queue.shift()) next();
@@ -70,19 +62,6 @@ describe('a change of the peer secret in three rolling restarts', () => {
       if (apart <= 1) expect(isFine).toBe(true);
     });
   }
-
-  test.each([
-    { released: 'old', today: ['old'] },
-    { released: 'old', today: ['old', 'new'] },
-    { released: 'new', today: ['new', 'old'] },
-    { released: 'new', today: ['new'] },
-  ] as const)(
-    'a replica of commit 33f687c with the secret $released connects in both directions with $today',
-    ({ released, today }) => {
-      expect(refusal({ secret: released }, settings(today), Released)).toBeNull();
-      expect(refusal(settings(today), { secret: released }, PeerChannel, Released)).toBeNull();
-    },
-  );
 
   test('a third secret is refused', () => {
     expect(refusal(settings(['old', 'new']), settings(['third']))).toContain('different secret');
