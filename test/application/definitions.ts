@@ -13,7 +13,7 @@ const allow = (actions: readonly string[], kind: 'Topic' | 'Group', all: readonl
 /** Each user has what docs/operations/security.md asks for its work, and no more. */
 const PERMISSIONS = {
   web: [...allow(['Pub'], 'Topic', topics), ...allow(['Get'], 'Group', names), ...allow(['Sub'], 'Topic', replies)],
-  webhook: allow(['Pub'], 'Topic', names),
+  webhook: allow(['Pub'], 'Topic', [...names, DESERTED]),
   worker: [...allow(['Sub'], 'Topic', topics), ...allow(['Sub'], 'Group', groups), ...allow(['Pub'], 'Topic', replies)],
   operator: [...allow(['Pub', 'Sub'], 'Topic', [...names, REMINDERS]), ...allow(['Sub', 'Update'], 'Group', groups)],
 };

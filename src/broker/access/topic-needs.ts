@@ -22,7 +22,7 @@ export function needsOfRecord(
   brokerName: string,
   here: TopicRecord | null,
   route: TopicRoute | undefined,
-): readonly Need[] {
+): readonly [Need, ...Need[]] {
   const { name } = record;
   // Changes nothing.
   if (verdict === 'done') return [onTopic(name, ANY_CHANGE)];

@@ -63,7 +63,7 @@ export function register(program: Command, context: Context): void {
   withRecord(
     sub(
       'create',
-      'Creates a user. Without --password-file and --password-stdin it gets a random password, which is printed once.',
+      'Creates a user. Without --password-file and --password-stdin it gets a random password, which is printed once, alone on standard output.',
     ).argument('<name>'),
   )
     .option(...PASSWORD_FILE)
@@ -282,8 +282,12 @@ function report(
       failed: failedGroups(failed),
     });
   else {
-    write(context, `user ${name}: ${what} at ${listed(done)}\n`);
-    if (password !== null) write(context, `password: ${password}\n`);
+    // Only the password goes to standard output, so that it can be redirected to a file.
+    note(
+      context,
+      `user ${name}: ${what} at ${listed(done)}${password === null ? '' : '. Its password is shown only once'}`,
+    );
+    if (password !== null) write(context, `${password}\n`);
   }
   endWith(context, failed);
 }

@@ -95,11 +95,12 @@ const change = { needs: { topic: 'Pub' }, answeredBy: 'leader', isRemembered: tr
 
 /**
  * Creates a schedule or replaces its definition. `moved`: it comes from another broker group, and replaces only a
- * stopped one.
+ * stopped one. It needs Pub on the topic, or Sub if it changes nothing.
  */
 export const scheduleSet = operation(190, {
   isCreation: true,
   ...change,
+  needs: 'handler',
   request: map({ ...named, timing: scheduleTiming, message: messageTemplate, moved: optional(map(progressFields)) }),
 });
 

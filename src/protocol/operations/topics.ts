@@ -90,7 +90,7 @@ export const shiftOf = (topic: Pick<TopicDescription, 'shifts'> | undefined): nu
 /** A topic can be found by the remainder of its number. */
 export const TOPIC_NUMBERS = 2 ** 19;
 
-/** An empty list asks for all topics. */
+/** An empty list asks for all topics. A single topic on which the user has no permission is refused. */
 export const topicList = operation(33, {
   needs: 'login',
   answeredBy: 'currentLeader',

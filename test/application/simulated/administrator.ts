@@ -40,7 +40,8 @@ export class Administrator implements AsyncDisposable {
       if (queues !== undefined)
         await admin.createTopic(name, { ...ranks, queues: queues['a'] as number }, BROKER_GROUPS);
       // Twice at once, as by two processes that start together. A spread queue has its topic already.
-      if (DEFINITIONS.jobQueues.some(({ topic }) => topic === name))
+      // The queue without a worker is left to its sender.
+      if (name !== DESERTED && DEFINITIONS.jobQueues.some(({ topic }) => topic === name))
         await Promise.all([this.#client.jobs(name).create(ranks), this.#client.jobs(name).create(ranks)]);
     }
     for (const { group, topic, ...limit } of DEFINITIONS.groupLimits) await admin.limitGroup(group, topic, limit);
@@ -51,7 +52,6 @@ export class Administrator implements AsyncDisposable {
       for (const brokerName of BROKER_GROUPS)
         await this.#core.askLeader(brokerName, Op.userPut, { user, kept: [], keptFrom: '' });
     }
-    await this.#client.jobs(DESERTED).add('x');
   }
 
   /**

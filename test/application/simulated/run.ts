@@ -14,6 +14,7 @@ import { streamWorkloads, untilRead } from '../streams/workloads.ts';
 import { workloadsOf } from '../workload.ts';
 import { Administrator } from './administrator.ts';
 import { assertTrimmed, logEnds, passDays, restartEverything, untilIdle } from './days.ts';
+import { firstStart } from './first-start.ts';
 import { deployment, type Halves, outages, promotion } from './incidents.ts';
 import { Production } from './production.ts';
 import type { Scene } from './scene.ts';
@@ -74,6 +75,7 @@ async function simulate(seed: number, { features = FEATURES, story = wholeStory 
         return await work(administrator);
       };
       await administer((administrator) => administrator.define());
+      await firstStart((user) => production.clientOptions(io, user));
       const definitions = await administer((administrator) => administrator.definitions());
       const scene = await begin(production, io, features, log);
 

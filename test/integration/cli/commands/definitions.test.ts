@@ -267,8 +267,7 @@ test('operators register job queues, also for a user who may only send', SLOW, a
   const warnings: string[] = [];
   const logger = { warn: (text: string) => void warnings.push(text) };
   await using sender = new LedgerClient({ ...where, credentials: { user: 'web', password: 'second' }, logger });
-  await sender.jobs('mails').add('hello');
-  await expect(sender.jobs('texts').add('hello')).rejects.toThrow('ledgermq topic create texts --workers texts');
+  for (const queue of ['mails', 'texts']) await sender.jobs(queue).add('hello');
   expect(warnings).toEqual([]);
   for (const queue of ['mails', 'texts'])
     await expect(sender.jobs(queue).work(() => {})).rejects.toMatchObject({ code: 'NO_PERMISSION' });
@@ -277,7 +276,7 @@ test('operators register job queues, also for a user who may only send', SLOW, a
 
   expect(await broker.cli('topic', 'create', 'texts', '--workers')).toMatchObject({ exit: 0 });
   await sender.jobs('texts').add('hello');
-  expect(await broker.client.admin().lag('texts')).toBe(1);
+  expect(await broker.client.admin().lag('texts')).toBe(2);
   const second = ['topic', 'create', 'texts', '--workers', 'audit'];
   expect(await broker.cli(...second)).toMatchObject({ exit: 1, stderr: expect.stringContaining('workers (texts)') });
   expect(await broker.cli(...second, '--from', 'last')).toMatchObject({ exit: 0 });

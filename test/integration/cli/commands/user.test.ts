@@ -23,8 +23,9 @@ describe('ledgermq user', () => {
   test('a user is created, explained, changed and deleted', async () => {
     const entries = ['--allow', 'Sub Topic:orders*', '--allow', 'sub group:billing', '--from', '10.0.0.0/8'];
     const created = await user(['create', 'billing', ...entries]);
-    expect(created).toMatchObject({ exit: 0, stderr: '' });
-    expect(created.stdout).toMatch(/^user billing: created at \S+\npassword: [\w-]{24}\n$/);
+    expect(created.exit).toBe(0);
+    expect(created.stdout).toMatch(/^[\w-]{24}\n$/);
+    expect(created.stderr).toMatch(/^user billing: created at \S+ Its password is shown only once$/m);
     const listed = await user(['list']);
     expect(listed.stdout).toContain('Allow Sub Topic:orders* from 10.0.0.0/8; Allow Sub Group:billing from 10.0.0.0/8');
 
@@ -110,7 +111,7 @@ describe('ledgermq user', () => {
     const created = await user(['create', 'till', '--password-file', file, '--json']);
     expect(created.exit).toBe(0);
     const changed = await user(['update', 'till', '--add-password', '--password-stdin'], 'battery staple\n');
-    expect(changed).toMatchObject({ exit: 0, stdout: expect.stringContaining('second password added') });
+    expect(changed).toMatchObject({ exit: 0, stderr: expect.stringContaining('second password added') });
     for (const { stdout, stderr } of [created, changed]) expect(stdout + stderr).not.toMatch(/horse|staple|password:/);
     expect(await json('update', 'till', '--remove-old-password')).toMatchObject({ version: 3 });
   });

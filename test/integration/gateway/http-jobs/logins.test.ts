@@ -121,23 +121,23 @@ test('a job whose password changes during its upload gets 401, not a timeout', a
   expect(await answer).toMatch(/^HTTP.1.1 401/);
 }, 120_000);
 
-test('jobs are refused until their queue is registered, or a worker has run', async () => {
+test("a sender registers its queue's own group, and no other", async () => {
   await admin.admin().createTopic('bare');
   await admin
     .admin()
     .users()
     .create('sender', { password: 'secret', permissions: [{ resource: 'Topic:*', actions: ['Pub'] }] });
-  const addBare = () => call(broker.port, 'POST bare/jobs', { auth: 'sender:secret' });
-  const refused = await addBare();
+  const addBare = (query = '') => call(broker.port, `POST bare/jobs${query}`, { auth: 'sender:secret' });
+  const refused = await addBare('?group=other');
   expect([refused.status, refused.text]).toEqual([
     403,
-    expect.stringMatching(/takes no jobs.*topic create bare --workers bare/),
+    expect.stringMatching(/takes no jobs.*topic create bare --workers other/),
   ]);
 
-  await using worker = admin.popConsumer({ group: 'bare', topic: 'bare', consumeFromWhere: 'first' });
-  expect(await worker.pop(1, 0)).toEqual([]);
-  expect((await addBare()).status).toBe(201);
-  expect((await add('sender:secret')).headers).not.toHaveProperty('ledgermq-warning');
+  const added = await addBare();
+  expect(added.status).toBe(201);
+  expect(added.headers).not.toHaveProperty('ledgermq-warning');
+  expect(await admin.jobs('bare').counts()).toMatchObject({ waiting: 1 });
 }, 60_000);
 
 test.each([
