@@ -48,6 +48,12 @@ export function failureOf(
   return { status: statusOf(code), failure: { code, message: detail } };
 }
 
+/** For the subject of a page: without it, the page would call empty what the user may not see. */
+export function throwDenial(failed: readonly { readonly error: LedgerError }[]): void {
+  const denial = failed.find(({ error }) => error.code === 'NO_PERMISSION');
+  if (denial !== undefined) throw denial.error;
+}
+
 /** Merges lists of broker groups that did not answer; each is named once. */
 export function failedGroups(
   ...lists: (readonly { readonly brokerName: string; readonly error: LedgerError }[])[]

@@ -83,10 +83,10 @@ export async function deleteTopic(
 }
 
 /** @throws Refusal CHANGED */
-async function existing({ lists, viewer }: Sources, topic: string): Promise<{ readonly messages: number }> {
+async function existing({ cluster, lists }: Sources, topic: string): Promise<{ readonly messages: number }> {
   const { value } = await lists.topics.fresh();
   const found = value.topics.get(topic);
-  if (found === undefined && value.failed.length > 0) throw missingTopic(topic, value, viewer);
+  if (found === undefined && value.failed.length > 0) throw await missingTopic(cluster, topic, value);
   if (found === undefined) throw changed(`There is no topic ${topic} any more.`);
   return found;
 }

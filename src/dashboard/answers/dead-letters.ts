@@ -3,7 +3,7 @@ import type { DeadLetter, DeadLetterPlace } from '../../client/admin/dead-letter
 import type { DeadLetterFilter } from '../api/actions.ts';
 import type { DeadLetterPage, DeadLetterRow, DeadLettersPage, ExportedDeadLetter } from '../api/dead-letters.ts';
 import { ANSWER_MS } from '../cluster.ts';
-import { badRequest } from '../refusal.ts';
+import { badRequest, throwDenial } from '../refusal.ts';
 import { PAGE_ROWS, type Query } from '../rows.ts';
 import { bodyStartOf, contentOf, labelsOf, textOf } from '../search/content.ts';
 import { findDeadLetters, isListed } from '../search/find-dead-letters.ts';
@@ -40,6 +40,8 @@ export async function deadLettersPage(sources: Sources, query: Query): Promise<D
   const before = placesIn(query.text('cursor'));
   const bounds = { before, pageSize: PAGE_ROWS, enough: PAGE_ROWS, searchTimeoutMs: SEARCH_MS, timeoutMs: ANSWER_MS };
   const found = await findDeadLetters(sources, group, filterIn(query), bounds);
+  if (found.letters.length === 0) throwDenial(found.failed);
+
   const next = found.next?.map(({ brokerName, offset }) => `${brokerName}:${offset}`).join(',') ?? null;
   const readable = new ReadableTopics(sources);
   const rows: DeadLetterRow[] = [];

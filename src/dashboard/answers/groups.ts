@@ -11,6 +11,7 @@ import { brokerPlacesIn } from '../readings/broker-places.ts';
 import type { Dated } from '../readings/cached.ts';
 import type { JobQueues } from '../readings/job-queues.ts';
 import type { Groups } from '../readings/lists.ts';
+import { throwDenial } from '../refusal.ts';
 import { type Query, rowsOf } from '../rows.ts';
 import { answerOf, diagnosisOf, type Sources } from '../sources.ts';
 import { endLabel, endsUnfinished } from '../texts/pace-texts.ts';
@@ -80,6 +81,8 @@ export async function groupPage(sources: Sources, query: Query): Promise<GroupPa
     sources.lists.topics.get(),
   ]);
   const { queues, members, pop, histories, failed, ...now } = found;
+  throwDenial(failed);
+
   const topics = [...new Set(queues.map(({ topic }) => topic))]
     .filter((topic) => !isReservedTopic(topic))
     .sort((a, b) => (a < b ? -1 : 1));

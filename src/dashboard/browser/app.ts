@@ -1,8 +1,9 @@
-import { h, type JSX } from 'preact';
+import { type ComponentChildren, h, type JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import type { FailedGroup } from '../api/actions.ts';
 import type { PageName } from '../api/pages.ts';
 import { formatDuration } from '../texts/format.ts';
+import { isDenial, missedText } from '../texts/missed-texts.ts';
 import type { PageAddress } from './address.ts';
 import { logOut, type RequestError } from './connection.ts';
 import { Empty, Link, Name } from './elements.ts';
@@ -10,6 +11,7 @@ import { type Feed, useFeed } from './feed.ts';
 import { LoginForm } from './login.ts';
 import { goTo, usePlace } from './navigation.ts';
 import { NAVIGATION, type Route, routeOf, sectionOf } from './routes.ts';
+import { loggedInUser, sessionChanged } from './session.ts';
 import { type Settings, TimeFormat, useSettings } from './settings.ts';
 import type { NextStep, Notice } from './view.ts';
 import { SearchForm } from './views/messages.ts';
@@ -83,7 +85,7 @@ function Page({ place, route, settings, changeSettings }: PageProps): JSX.Elemen
   return h(
     TimeFormat.Provider,
     { value: { isUtc: settings.times === 'utc', nowMs: answer?.nowMs ?? Date.now() } },
-    h(Header, { place, settings, changeSettings, feed }),
+    h(Header, { place, settings, changeSettings, feed }, h(User, { notify })),
     h(
       'main',
       { ref: content, tabIndex: -1, 'aria-busy': answer === null && error === null },
@@ -96,7 +98,8 @@ function Page({ place, route, settings, changeSettings }: PageProps): JSX.Elemen
       error === null || error.code === 'READ_ONLY'
         ? null
         : h(ErrorReport, { error, isStale: answer !== null, onRetry: refresh }),
-      answer === null || answer.failed.length === 0 ? null : h(MissingGroups, { failed: answer.failed }),
+      h(Denials, { denials: answer?.failed.filter(isDenial) ?? [] }),
+      h(MissingGroups, { failed: answer?.failed.filter((group) => !isDenial(group)) ?? [] }),
       // It is there before the answer, and stays: a search that the server refuses can be corrected, and typed text is
       // not lost.
       isSearch && !error?.login ? h(SearchForm, { key: `form ${subject}`, query: place.query }) : null,
@@ -109,9 +112,10 @@ function Page({ place, route, settings, changeSettings }: PageProps): JSX.Elemen
 
 interface HeaderProps extends Omit<PageProps, 'route'> {
   readonly feed: Feed<PageName> | null;
+  readonly children?: ComponentChildren;
 }
 
-function Header({ place, settings, changeSettings, feed }: HeaderProps): JSX.Element {
+function Header({ place, settings, changeSettings, feed, children }: HeaderProps): JSX.Element {
   const [text, setText] = useState('');
   const search = (event: Event): void => {
     event.preventDefault();
@@ -168,7 +172,7 @@ function Header({ place, settings, changeSettings, feed }: HeaderProps): JSX.Ele
         h('option', { value: 'dark' }, 'Dark'),
       ),
       h(Age, { feed }),
-      feed?.answer?.user ? h(User, { name: feed.answer.user }) : null,
+      children,
     ),
   );
 }
@@ -190,9 +194,13 @@ function Age({ feed }: { readonly feed: Feed<PageName> | null }): JSX.Element {
 }
 
 /** The user who is logged in. */
-function User({ name }: { readonly name: string }): JSX.Element {
-  // Everything that the page still shows and remembers belongs to this user.
-  const leave = (): void => void logOut().finally(() => location.reload());
+function User({ notify }: { readonly notify: (notice: Notice) => void }): JSX.Element | null {
+  const name = loggedInUser();
+  if (name === null) return null;
+
+  const stay = ({ message }: RequestError): void =>
+    notify({ text: `The logout has failed, and you are still logged in. ${message}`, severity: 'warning' });
+  const leave = (): void => void logOut().then(sessionChanged, stay);
   return h(
     'span',
     { class: 'user' },
@@ -228,9 +236,8 @@ interface ErrorStripProps {
 }
 
 function ErrorReport(props: ErrorStripProps): JSX.Element {
-  const { error, onRetry } = props;
-  if (error.login !== null) return h(LoginForm, { kind: error.login, onDone: onRetry });
-  return h(ErrorStrip, props);
+  const { login } = props.error;
+  return login === null ? h(ErrorStrip, props) : h(LoginForm, { kind: login });
 }
 
 function ReadOnly({ text }: { readonly text: string }): JSX.Element {
@@ -252,7 +259,13 @@ function ErrorStrip({ error: { code, message, tried }, isStale, onRetry }: Error
   );
 }
 
-function MissingGroups({ failed }: { readonly failed: readonly FailedGroup[] }): JSX.Element {
+function Denials({ denials }: { readonly denials: readonly FailedGroup[] }): JSX.Element | null {
+  if (denials.length === 0) return null;
+  return h('div', { class: 'strip', role: 'alert' }, h('span', null, h(Name, { text: missedText(denials) })));
+}
+
+function MissingGroups({ failed }: { readonly failed: readonly FailedGroup[] }): JSX.Element | null {
+  if (failed.length === 0) return null;
   return h(
     'div',
     { class: 'strip', role: 'alert' },

@@ -2,10 +2,14 @@ import type { ActionName, Actions } from '../api/actions.ts';
 import type { Failure } from '../api/common.ts';
 import type { PageName, Pages } from '../api/pages.ts';
 import { given, type Query } from './address.ts';
+import { answeredFor, sessionEnded } from './session.ts';
 
 /** Longer than this, a page says that it got no answer. */
 const TIMEOUT_MS = 10_000;
 const TOKEN = 'ledgermq-token';
+const UNAUTHORIZED = 401;
+/** Statuses that say that the viewer may not see something, or that it is gone. */
+const WITHDRAWING: readonly number[] = [UNAUTHORIZED, 403, 404];
 const JSON_TYPE = { 'content-type': 'application/json' } as const;
 
 /** A request that failed, with a code for people to look up. */
@@ -15,12 +19,16 @@ export class RequestError extends Error {
   readonly tried: readonly string[];
   /** What the viewer can enter to be admitted; null: nothing. */
   readonly login: 'password' | 'token' | null;
+  /** An earlier answer to the request must no longer be shown. */
+  readonly withdraws: boolean;
 
-  constructor({ code, message, tried = [], login }: Failure) {
+  /** @param status of HTTP; missing if there was no response */
+  constructor({ code, message, tried = [], login }: Failure, status = 0) {
     super(message);
     this.code = code;
     this.tried = tried;
     this.login = login ?? null;
+    this.withdraws = WITHDRAWING.includes(status);
   }
 }
 
@@ -49,8 +57,10 @@ export async function logOut(): Promise<void> {
   await send('ui/api/logout', { method: 'POST', headers: JSON_TYPE, body: '{}' });
 }
 
-export function askPage<N extends PageName>(page: N, query: Query, stop?: AbortSignal): Promise<Pages[N]> {
-  return answerOf(`ui/api/${page}${queryText(query)}`, {}, stop) as Promise<Pages[N]>;
+export async function askPage<N extends PageName>(page: N, query: Query, stop?: AbortSignal): Promise<Pages[N]> {
+  const answer = (await answerOf(`ui/api/${page}${queryText(query)}`, {}, stop)) as Pages[N];
+  answeredFor(answer.user);
+  return answer;
 }
 
 /**
@@ -103,7 +113,8 @@ async function send(path: string, options: RequestInit): Promise<Response> {
     });
   }
   if (response.ok) return response;
-  throw new RequestError(await failureOf(response));
+  if (response.status === UNAUTHORIZED) sessionEnded();
+  throw new RequestError(await failureOf(response), response.status);
 }
 
 /** A proxy in between answers with its own pages, which are not JSON. */

@@ -3,6 +3,7 @@ import { useEffect, useState } from 'preact/hooks';
 import type { PageBase } from '../api/common.ts';
 import type { DiskSpace } from '../api/overview.ts';
 import { formatBytes, formatPercent, formatTime, visibleText } from '../texts/format.ts';
+import { isDenial } from '../texts/missed-texts.ts';
 import { addressOf, type Query } from './address.ts';
 import { useTimeFormat } from './settings.ts';
 
@@ -177,9 +178,27 @@ interface EmptyProps {
   readonly children?: ComponentChildren;
 }
 
-/** The title for an empty list. A broker group that did not answer may have rows. */
+/** The title for an empty list. A broker group that did not answer, or has refused the user, may have rows. */
 export function emptyTitle({ failed }: PageBase, title: string): string {
+  if (failed.some(isDenial)) return 'A permission for this list is missing';
   return failed.length === 0 ? title : 'The broker groups that answered have none';
+}
+
+interface NoneVisibleProps extends EmptyProps {
+  readonly answer: PageBase;
+  /** The rows, in the plural. */
+  readonly rows: string;
+  /** What a user needs to see a row. */
+  readonly needs: string;
+}
+
+/** For an empty list from which brokers omit what the user may not see, without saying whether they did. */
+export function NoneVisible({ answer, rows, needs, ...empty }: NoneVisibleProps): JSX.Element {
+  const { user } = answer;
+  if (user === null) return h(Empty, { ...empty, title: emptyTitle(answer, empty.title) });
+
+  const text = `Either there are none, or the user lacks ${needs}. ${empty.text ?? ''}`;
+  return h(Empty, { ...empty, title: emptyTitle(answer, `User ${user} sees no ${rows}`), text });
 }
 
 /** Takes the place of a list without rows, and says what to do. */

@@ -8,7 +8,7 @@ export interface Feed<N extends PageName> {
   readonly answer: Pages[N] | null;
   /** Time of the browser's monotonic clock at which the answer came. */
   readonly answeredAt: number;
-  /** The last request failed. An earlier answer stays. */
+  /** The last request failed. An earlier answer stays, unless the error withdraws it. */
   readonly error: RequestError | null;
   /** Asks at once. */
   readonly refresh: () => void;
@@ -74,8 +74,8 @@ async function outcomeOf(asked: Promise<Pages[PageName]>): Promise<Partial<State
   try {
     return { answer: await asked, answeredAt: performance.now(), error: null };
   } catch (error) {
-    return {
-      error: error instanceof RequestError ? error : new RequestError({ code: 'BAD_ANSWER', message: String(error) }),
-    };
+    if (!(error instanceof RequestError))
+      return { error: new RequestError({ code: 'BAD_ANSWER', message: String(error) }) };
+    return error.withdraws ? { answer: null, error } : { error };
   }
 }

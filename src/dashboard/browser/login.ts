@@ -2,15 +2,10 @@ import { h, type JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { logIn, type RequestError, storeToken } from './connection.ts';
 import { Failed } from './dialog.ts';
-
-interface LoginProps {
-  readonly kind: 'password' | 'token';
-  /** Asks for the page again. */
-  readonly onDone: () => void;
-}
+import { sessionChanged } from './session.ts';
 
 /** Asks for what the broker needs to show the cluster. */
-export function LoginForm({ kind, onDone }: LoginProps): JSX.Element {
+export function LoginForm({ kind }: { readonly kind: 'password' | 'token' }): JSX.Element {
   const [user, setUser] = useState('');
   const [secret, setSecret] = useState('');
   const [isRunning, setIsRunning] = useState(false);
@@ -22,7 +17,7 @@ export function LoginForm({ kind, onDone }: LoginProps): JSX.Element {
     try {
       if (kind === 'token') storeToken(secret.trim());
       else await logIn(user.trim(), secret);
-      onDone();
+      sessionChanged();
     } catch (failure) {
       setError(failure as RequestError);
     }

@@ -121,6 +121,7 @@ function absenceText({ symptoms, details, controls, failed }: GroupFacts): strin
   const [silent] = failed;
   const consumerCount = symptoms.members.length + (symptoms.pop?.consumers.length ?? 0);
   if (silent === undefined || (symptoms.lag > 0 && consumerCount > 0)) return null;
+  if (silent.error.code === 'NO_PERMISSION') return `Not known: ${silent.error.detail}.`;
   return `Not known: broker group ${silent.brokerName} did not answer in time.`;
 }
 

@@ -1,6 +1,7 @@
 import { h, type JSX } from 'preact';
 import type { QueueMovePreview, ResetPreview } from '../../api/actions.ts';
 import { formatCount, formatNumberOf } from '../../texts/format.ts';
+import { missedText } from '../../texts/missed-texts.ts';
 import { Name } from '../elements.ts';
 import { type Column, Table } from '../list.ts';
 
@@ -56,13 +57,7 @@ export function Effect({ group, plan, hasJobs, isSkip = false }: EffectProps): J
     'div',
     { class: 'stack' },
     h('p', null, h('strong', null, h(Name, { text: group }), ` ${effect}.`), ` ${othersText(plan, hasJobs, isSkip)}`),
-    failed.length === 0
-      ? null
-      : h(
-          'p',
-          { class: 'warning' },
-          `Without ${failed.map(({ brokerName }) => brokerName).join(', ')}, which did not answer.`,
-        ),
+    failed.length === 0 ? null : h('p', { class: 'warning' }, `Some queues are left out. ${missedText(failed)}`),
     hasJobs ? null : h(Table<QueueMovePreview>, { caption: 'Queues', columns: COLUMNS, rows: queues, keyOf }),
   );
 }

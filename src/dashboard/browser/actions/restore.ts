@@ -1,6 +1,7 @@
 import { h, type JSX } from 'preact';
 import type { QueueMove, QueueMovePreview, ResetPreview, ResetResult } from '../../api/actions.ts';
 import { formatNumberOf } from '../../texts/format.ts';
+import { missedText } from '../../texts/missed-texts.ts';
 import { Dialog, Failed, useAction, usePreview } from '../dialog.ts';
 import { Name } from '../elements.ts';
 import type { NextStep, Notice } from '../view.ts';
@@ -33,11 +34,7 @@ function keptText(kept: ResetResult['kept'], hasJobs: boolean | undefined): stri
 }
 
 function noticeOf({ group, topic, hasJobs }: ResetPlace, done: string, { kept, failed }: ResetResult): Notice {
-  const parts = [
-    `${group}, ${topic}: ${done}.`,
-    keptText(kept, hasJobs),
-    failed.length === 0 ? '' : `No answer from ${failed.map(({ brokerName }) => brokerName).join(', ')}.`,
-  ];
+  const parts = [`${group}, ${topic}: ${done}.`, keptText(kept, hasJobs), missedText(failed)];
   return {
     text: parts.filter((part) => part !== '').join(' '),
     severity: kept.length + failed.length === 0 ? 'good' : 'warning',

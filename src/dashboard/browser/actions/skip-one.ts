@@ -2,6 +2,7 @@ import { h, type JSX } from 'preact';
 import type { MessagePlace } from '../../api/actions.ts';
 import type { PageBase } from '../../api/common.ts';
 import { formatCount, formatNumberOf, shellWord } from '../../texts/format.ts';
+import { missedText } from '../../texts/missed-texts.ts';
 import { Dialog, Failed, useAction, usePreview } from '../dialog.ts';
 import { Name } from '../elements.ts';
 import { ActionButton, type Notice } from '../view.ts';
@@ -94,7 +95,9 @@ function SkipOneDialog({ group, message, onClose, refresh, notify }: SkipOneProp
       : h(
           'p',
           { class: 'warning' },
-          move === undefined ? `${brokerName} does not answer.` : 'The group is no longer at this message.',
+          move === undefined
+            ? missedText(preview.answer.failed) || `${brokerName} does not have this queue.`
+            : 'The group is no longer at this message.',
         ),
     h(Failed, { error: preview.error ?? error }),
   );

@@ -8,7 +8,7 @@ import { RemoveDeadLettersDialog } from '../actions/remove-jobs.ts';
 import { ReplayDialog } from '../actions/replay.ts';
 import { addressOf } from '../address.ts';
 import { BODY_COLUMN } from '../body-start.ts';
-import { Empty, emptyTitle, Head, Link, Name, NameLink, Time, TimeTitle } from '../elements.ts';
+import { Empty, emptyTitle, Head, Link, Name, NameLink, NoneVisible, Time, TimeTitle } from '../elements.ts';
 import { type Column, Filter, Table } from '../list.ts';
 import { changeQuery } from '../navigation.ts';
 import { ActionButton, type ViewProps } from '../view.ts';
@@ -45,8 +45,11 @@ function Groups({ answer }: ViewProps<'deadLetters'>): JSX.Element {
       'div',
       { class: 'panel' },
       groups.length === 0
-        ? h(Empty, {
-            title: emptyTitle(answer, 'There are no dead letters'),
+        ? h(NoneVisible, {
+            answer,
+            rows: 'dead letters',
+            needs: 'Sub on their consumer group and their topic',
+            title: 'There are no dead letters',
             text: 'A message becomes a dead letter when a consumer group has failed to process it in all attempts.',
           })
         : h(Table<GroupCount>, {

@@ -2,7 +2,7 @@ import { h, type JSX } from 'preact';
 import type { Trend } from '../../api/common.ts';
 import type { ListedGroup } from '../../api/groups.ts';
 import { formatAtLeast, formatCount, formatDuration, UNKNOWN } from '../../texts/format.ts';
-import { Empty, emptyTitle, Head, Link, NameLink, Status } from '../elements.ts';
+import { Head, Link, NameLink, NoneVisible, Status } from '../elements.ts';
 import { type Column, Filter, List } from '../list.ts';
 import type { ViewProps } from '../view.ts';
 import { Health } from './queues.ts';
@@ -69,8 +69,11 @@ export function GroupsView({ answer, place }: ViewProps<'groups'>): JSX.Element 
         columns: columnsOf(answer.failed.length > 0),
         list: answer,
         keyOf: ({ group }) => group,
-        empty: h(Empty, {
-          title: emptyTitle(answer, 'No consumer group has joined yet'),
+        empty: h(NoneVisible, {
+          answer,
+          rows: 'consumer groups',
+          needs: 'a permission on them, such as Get',
+          title: 'No consumer group has joined yet',
           text: 'A group exists as soon as its first consumer starts. This command starts one and prints its messages:',
           command: 'ledgermq consume orders --group billing --from first',
         }),

@@ -107,7 +107,9 @@ function problemsOf({ problems, toWatch }: OverviewPage): Problem[] {
 /** Says first what is wrong. */
 export function OverviewView({ answer }: ViewProps<'overview'>): JSX.Element {
   const problems = problemsOf(answer);
-  const { checked, watched, brokerGroups, topics, groups, lag, deadLetters, messagesPerS, traffic } = answer;
+  const { user, watched, brokerGroups, topics, groups, lag, deadLetters, messagesPerS, traffic } = answer;
+  const scope = user === null ? [] : [`among the topics and groups on which user ${user} has a permission`];
+  const checked = [...answer.checked, ...scope];
   return h(
     'div',
     { class: 'stack' },

@@ -3,7 +3,7 @@ import type { Trouble } from '../../../protocol/operations/job-health.ts';
 import type { PlacedQueue, QueueRow, QueueTrouble } from '../../api/queues.ts';
 import { formatAtLeast, formatCount, formatDuration, formatNumberOf } from '../../texts/format.ts';
 import { healthText, troubleCause } from '../../texts/health-texts.ts';
-import { Empty, emptyTitle, Head, Link, NameLink, Status } from '../elements.ts';
+import { Head, Link, NameLink, NoneVisible, Status } from '../elements.ts';
 import { type Column, Filter, List } from '../list.ts';
 import type { ViewProps } from '../view.ts';
 import { BROKER_GROUPS } from './broker-places.ts';
@@ -110,8 +110,11 @@ export function QueuesView({ answer, place }: ViewProps<'queues'>): JSX.Element 
         columns: columnsOf(failed.length > 0),
         list: answer,
         keyOf: ({ group }) => group,
-        empty: h(Empty, {
-          title: emptyTitle(answer, 'There is no job queue yet'),
+        empty: h(NoneVisible, {
+          answer,
+          rows: 'job queues',
+          needs: 'a permission on their topic and their consumer group, such as Get',
+          title: 'There is no job queue yet',
           text: 'A queue appears with its first job or worker. This command creates one:',
           command: 'ledgermq topic create mails --workers',
         }),

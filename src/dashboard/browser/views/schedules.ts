@@ -2,7 +2,7 @@ import { type ComponentChildren, h, type JSX } from 'preact';
 import type { ScheduleRow } from '../../api/topics.ts';
 import { formatDuration } from '../../texts/format.ts';
 import { ScheduleButton } from '../actions/schedule.ts';
-import { Empty, emptyTitle, Head, Name, NameLink, Status, Time, TimeTitle } from '../elements.ts';
+import { Head, Name, NameLink, NoneVisible, Status, Time, TimeTitle } from '../elements.ts';
 import { type Column, Filter, List } from '../list.ts';
 import type { ViewProps } from '../view.ts';
 
@@ -54,8 +54,11 @@ export function SchedulesView({ place, ...props }: ViewProps<'schedules'>): JSX.
         columns: [...COLUMNS, actions],
         list: answer,
         keyOf: ({ topic, name, brokerName }) => `${topic} ${name} ${brokerName}`,
-        empty: h(Empty, {
-          title: emptyTitle(answer, 'There is no schedule yet'),
+        empty: h(NoneVisible, {
+          answer,
+          rows: 'schedules',
+          needs: 'a permission on their topics',
+          title: 'There is no schedule yet',
           text: 'A schedule stores a message at the times of a cron pattern or an interval:',
           command: 'ledgermq schedule set nightly --topic cleanup --cron "0 5 * * *"',
         }),

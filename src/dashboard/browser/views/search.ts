@@ -1,4 +1,5 @@
 import { h, type JSX } from 'preact';
+import { missedText } from '../../texts/missed-texts.ts';
 import type { PageAddress } from '../address.ts';
 import { Failed } from '../dialog.ts';
 import { Head, Link, Name, NameLink, Panel } from '../elements.ts';
@@ -47,7 +48,7 @@ export function SearchView({ answer: { hits, messageId, allowed }, place }: View
 function Messages({ text: key, place }: { readonly text: string; readonly place: PageAddress }): JSX.Element {
   const { answer, error } = useFeed({ page: 'messages', subject: key, query: { key }, everyMs: REFRESH_MS }, place);
   const more = h(Link, { path: ['messages'], query: { key } }, answer?.next ? 'Show more' : 'Narrow the search');
-  const missed = answer?.failed.map(({ brokerName }) => brokerName).join(', ');
+  const missed = missedText(answer?.failed ?? []);
   const found = (): JSX.Element => {
     if (answer === null) return h('div', { class: 'more' }, error === null ? 'Searching …' : h(Failed, { error }));
     if (answer.rows.length === 0) return h('p', { class: 'more' }, 'None was found with this key or id.');
@@ -58,6 +59,6 @@ function Messages({ text: key, place }: { readonly text: string; readonly place:
     Panel,
     { title: 'Messages', tools: more },
     found(),
-    missed ? h('p', { class: 'more warning' }, `Not searched: broker group ${missed}.`) : null,
+    missed ? h('p', { class: 'more warning' }, `The search is incomplete. ${missed}`) : null,
   );
 }

@@ -2,7 +2,7 @@ import { h, type JSX } from 'preact';
 import type { TopicRow } from '../../api/topics.ts';
 import { formatCount, formatRate } from '../../texts/format.ts';
 import { CreateTopicDialog } from '../actions/topic.ts';
-import { Empty, emptyTitle, Head, NameLink } from '../elements.ts';
+import { Head, NameLink, NoneVisible } from '../elements.ts';
 import { type Column, Filter, List } from '../list.ts';
 import { changeQuery } from '../navigation.ts';
 import { ActionButton, type ViewProps } from '../view.ts';
@@ -61,8 +61,11 @@ export function TopicsView({ answer, place, refresh, notify }: ViewProps<'topics
         columns: COLUMNS,
         list: answer,
         keyOf: ({ topic }) => topic,
-        empty: h(Empty, {
-          title: emptyTitle(answer, 'There is no topic yet'),
+        empty: h(NoneVisible, {
+          answer,
+          rows: 'topics',
+          needs: 'a permission on them, such as Get',
+          title: 'There is no topic yet',
           text: 'Producers need a topic to send to. Create one here, or with this command:',
           command: 'ledgermq topic create orders --queues 8',
         }),
