@@ -51,7 +51,7 @@ export interface ReplicaPorts {
   onForced?(): Promise<void>;
   /** Used when all other voters have lost their data. Missing: wait for an operator. */
   readonly majorityLoss?: Pick<MajorityLossPorts, 'graceMs' | 'lost'>;
-  /** Every replica of the group can read membership entries (feature level). */
+  /** The group has a feature level that this release serves. A new leader raises a lower one first. */
   mayChangeMembership?(): boolean;
   /** No downgrade to a release that cannot read compressed segments is possible any more (feature level). */
   mayCompress?(): boolean;

@@ -3,7 +3,6 @@ import type { Deadline } from '../deadlines.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import type { Command } from '../state/commands.ts';
-import { LevelOf } from './state/feature-level.ts';
 import { type SettingName, settingLevel } from './state/settings.ts';
 
 type SettingCommand = Extract<Command, { type: 'setSetting' | 'delayLevelsSet' }>;
@@ -52,7 +51,7 @@ export class ConfiguredSettings implements Deadline, Lifecycle {
       if (isNew(settingLevel(name)) && state.setting(name) !== value)
         this.#propose({ type: 'setSetting', name, value });
     const delaysMs = this.#delaysMs;
-    if (delaysMs !== null && isNew(LevelOf.delays) && String(delaysMs) !== String(state.timers.levels.delaysMs))
+    if (delaysMs !== null && before === 0 && String(delaysMs) !== String(state.timers.levels.delaysMs))
       this.#propose({ type: 'delayLevelsSet', delaysMs });
   }
 

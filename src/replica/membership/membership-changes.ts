@@ -93,7 +93,7 @@ export class MembershipChanges {
     this.#forced = ports.forced ? true : null;
   }
 
-  /** Resolves when the replica votes. Rejects with NOT_LEADER, FEATURE_LEVEL, BAD_REQUEST, TOO_MANY. */
+  /** Resolves when the replica votes. Rejects with NOT_LEADER, NOT_READY, BAD_REQUEST, TOO_MANY. */
   add({ replicaId, host, port }: MemberAddress): Promise<void> {
     return this.#wish(replicaId, { replicaId, host, port });
   }
@@ -164,11 +164,7 @@ export class MembershipChanges {
       const message = 'this replica is not the leader; `ledgermq raft status` shows which one is';
       return Promise.reject(new LedgerError('NOT_LEADER', message));
     }
-    if (!mayChange()) {
-      const message =
-        'a replica of the broker group runs a release that cannot change the membership; upgrade it first';
-      return Promise.reject(new LedgerError('FEATURE_LEVEL', message));
-    }
+    if (!mayChange()) return Promise.reject(new LedgerError('NOT_READY', 'the leader has just been elected; try again'));
 
     const refusal = this.#refusal(replicaId, added);
     if (refusal !== null) return Promise.reject(new LedgerError('BAD_REQUEST', refusal));

@@ -1,5 +1,5 @@
 /** The third phase of a server's start: the replica, and the background work on its log. */
-import { LevelOf } from '../../broker/settings/state/feature-level.ts';
+import { LOWEST_SERVED_LEVEL } from '../../broker/settings/state/feature-level.ts';
 import { isOutOfSpace } from '../../io/disk.ts';
 import { sleep } from '../../io/waits.ts';
 import type { Raft } from '../../raft/raft.ts';
@@ -70,7 +70,7 @@ export function makeReplica(
     forced,
     onForced: () => removeRecoverNote(disk, config.dataDir),
     ...majorityLossOf(config, disk, host.failed),
-    mayChangeMembership: () => stateMachine.featureLevel >= LevelOf.membershipChanges,
+    mayChangeMembership: () => stateMachine.featureLevel >= LOWEST_SERVED_LEVEL,
     mayCompress: () => mayCompress(levelGuard),
     onApplied: () => levelGuard.applied(),
     onMembership: async () => {
