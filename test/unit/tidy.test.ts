@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { LevelOf } from '../../src/broker/settings/state/feature-level.ts';
+import { LevelOf, LOWEST_SERVED_LEVEL } from '../../src/broker/settings/state/feature-level.ts';
 
 /** The rules of the house that a compiler does not know (docs/internals/architecture.md, "Layers"). */
 const ROOT = resolve(import.meta.dirname, '../..');
@@ -99,6 +99,17 @@ function importedBy({ path, text }: SourceFile): string[] {
     ...whole.flatMap(([, specifier]) => taken(specifier as string, text)),
   ];
 }
+
+const isReplicated = (path: string): boolean => /^src\/broker(\/.*)?\/(state\/.*|state\.ts|commands\.ts)$/.test(path);
+
+/** These open or follow a log at whatever level it was written, before any leader has raised it. */
+const READERS_OF_STORED_DATA = [
+  'src/server/start/recovery.ts',
+  'src/server/start/standby.ts',
+  'src/server/storage/segment-reuse.ts',
+  'src/standby/following/followed-log.ts',
+  'src/standby/operating/survey.ts',
+];
 
 const files = walk(SRC).map(load);
 
@@ -203,8 +214,6 @@ describe('tidy', () => {
 
   test('a path shows whether a file is replicated', () => {
     const graph = new Map(files.map((file) => [file.path, file.imports]));
-    const isReplicated = (path: string): boolean =>
-      /^src\/broker(\/.*)?\/(state\/.*|state\.ts|commands\.ts)$/.test(path);
     // The limits of the state stand beside those of the leader, and the ports are only types.
     const shared = ['src/broker/limits.ts', 'src/broker/ports.ts'];
     const isForbidden = (path: string): boolean =>
@@ -226,6 +235,16 @@ describe('tidy', () => {
     expect(others.filter(({ text }) => byNumber.test(text)).map(({ path }) => path)).toEqual([]);
     const asked = new Set(others.flatMap(({ text }) => text.match(/(?<=\bLevelOf\.)\w+/g) ?? []));
     expect(Object.keys(LevelOf).filter((name) => !asked.has(name))).toEqual([]);
+  });
+
+  test('only replicated files and the readers of stored data ask for a capability that every served level has', () => {
+    const isAlwaysServed = (name: string): boolean => LevelOf[name as keyof typeof LevelOf] <= LOWEST_SERVED_LEVEL;
+    const asked = files
+      .filter(({ path }) => !isReplicated(path) && !READERS_OF_STORED_DATA.includes(path))
+      .flatMap(({ path, text }) =>
+        (text.match(/(?<=\bLevelOf\.)\w+/g) ?? []).filter(isAlwaysServed).map((name) => `${path} ${name}`),
+      );
+    expect(asked).toEqual([]);
   });
 
   test('nothing cites papers or seeds that a reader cannot look up', () => {

@@ -68,7 +68,7 @@ export function nextStep(
   limit: Limit,
   hasDied: boolean,
 ): Redelivery | Spent {
-  // Below feature level 8, a message that waited for its retry looks like one whose consumer has died.
+  // In a delivery from before feature level 8, a wait for a retry looks like the death of a consumer.
   const isKnown = delivery.sinceMs !== 0;
   const isDeath = isKnown && isHeld && hasDied;
   const counts = isDeath || maxDeathsOf(limit) === undefined;
