@@ -21,7 +21,7 @@ import { LogDiverged } from '../../raft/follower.ts';
 import { type GroupMembership, memberOf } from '../../replica/membership/membership.ts';
 import { finishQuarantine, quarantine, STAYS } from '../../replica/recovery/quarantine.ts';
 import type { RoleDirectory } from '../../standby/following/log-copy.ts';
-import { findSegmentBytes, formatAfter, segmentBytesOf } from './own-segment-size.ts';
+import { findSegmentBytes, segmentBytesOf } from './own-segment-size.ts';
 
 const INCARNATION_BYTES = 16;
 /** Pause before a change that a full disk has refused is tried again. */
@@ -135,8 +135,7 @@ export class DataDirectory implements RoleDirectory {
   }
 
   async formed(formedWith: Readonly<Record<string, string>>, segmentBytes = this.segmentBytes): Promise<void> {
-    const meta = { ...this.meta, formedWith, segmentBytes };
-    await this.#replace({ ...meta, formatVersion: formatAfter(this.#config, meta) });
+    await this.#replace({ ...this.meta, formedWith, segmentBytes });
   }
 
   /**

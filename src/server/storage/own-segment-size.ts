@@ -10,21 +10,6 @@ import type { AnnouncedSize } from '../../replica/membership/formation.ts';
 
 export const segmentBytesOf = (meta: Meta): number => meta.segmentBytes ?? DEFAULT_SEGMENT_BYTES;
 
-/**
- * The format of 0.6.0. Without a setting, older releases take a trimmed log with segments of another size than the
- * default for damaged.
- */
-const FORMAT_OF_CHOSEN_SIZES = 12;
-
-/**
- * The format of a directory that has founded or joined its group. A held feature level would otherwise let those
- * releases in.
- */
-export function formatAfter(config: BrokerConfig, meta: Meta): number {
-  const isChosen = config.segmentBytes === 0 && segmentBytesOf(meta) !== DEFAULT_SEGMENT_BYTES;
-  return isChosen ? Math.max(meta.formatVersion, FORMAT_OF_CHOSEN_SIZES) : meta.formatVersion;
-}
-
 /** Changes nothing. Rejects with LogForeign if the setting contradicts the log, or with a DiskError. */
 export async function findSegmentBytes(config: BrokerConfig, disk: Disk, meta: Meta): Promise<number> {
   const { dataDir, segmentBytes: configured } = config;

@@ -175,25 +175,6 @@ test('2,000 topics of another group are remembered, and neither idleness nor its
     expect(await lastIndex()).toBe(before);
   }));
 
-test('topics from before feature level 12 are remembered once a group has that level, whatever the others have', () =>
-  simulate(
-    1,
-    GROUPS,
-    async (cluster) => {
-      const raise = (brokerName: string, level: number) =>
-        coreOf(cluster).askLeader(brokerName, Op.featureLevelRaise, { level });
-      for (const brokerName of GROUPS) await raise(brokerName, 11);
-      await put(cluster, 'mails', ['b'], 7);
-      await cluster.sleep(10_000);
-      await raise('a', 12);
-      await cluster.sleep(5_000);
-      await restartOnly(cluster, 'a', 'c');
-      expect((await routeAt(cluster, 'c', ['mails'])).topics).toEqual([]);
-      await expect(cluster.client().jobs('mails').add('refused')).rejects.toMatchObject(AWAY);
-    },
-    { featureLevelAutoRaise: 'off' },
-  ));
-
 test('a topic loses no message if one of its broker groups misses a spread, and then changes it alone', () =>
   simulate(1, GROUPS, async (cluster) => {
     await put(cluster, 'events', ['a', 'c'], 3);

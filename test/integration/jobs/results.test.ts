@@ -15,22 +15,9 @@ const QUIET = { onError: () => {} };
 const codeOf = (promise: Promise<unknown>) => promise.then(String, (error: LedgerError) => error.code);
 const range = (count: number) => Array.from({ length: count }, (_, i) => i);
 
-function popAsOlder(core: ClientCore, brokerName: string, waitMs: number) {
-  const bounds = {
-    queueId: -1,
-    maxMessages: 1,
-    maxBytes: 1 << 20,
-    invisibleMs: 1_000,
-    waitMs,
-    maxAttempts: 1,
-    tagHashes: [],
-  };
-  return core.askLeader(
-    brokerName,
-    Op.pop,
-    { group: 'T', topic: 'T', ...bounds, from: 'first', ordered: false },
-    30_000,
-  );
+async function isMarkedIn(core: ClientCore, brokerName: string): Promise<boolean> {
+  const { body } = await core.askLeader(brokerName, Op.moveStatus, { topic: 'T' });
+  return body.workers.some(({ isMarked }) => isMarked);
 }
 
 describe('outcome()', () => {
@@ -234,7 +221,7 @@ describe('outcome()', () => {
       expect(await jobs.outcome(ids.get('kept') as string)).toMatchObject({ state: 'finished', result: true });
       expect(await codeOf(jobs.outcome(ids.get('plain') as string))).toBe('BAD_REQUEST');
       await worker.close();
-      expect(await codeOf(popAsOlder(app.core as ClientCore, 'a', 0))).toBe('GROUP_MODE_CONFLICT');
+      expect(await isMarkedIn(app.core as ClientCore, 'a')).toBe(true);
     }));
 
   test('another group of the topic stores no result, and does not wait', () =>
@@ -485,7 +472,7 @@ describe('after', () => {
     }),
   );
 
-  test('a broker group that was down at the first job with keepResult refuses older workers before it gets one', () =>
+  test('a broker group that was down at the first job with keepResult marks the queue before it gets one', () =>
     simulate(['a', 'b'], async ({ client, sleep, kill, start }) => {
       const app = client();
       await app.admin().createTopic('T');
@@ -497,7 +484,7 @@ describe('after', () => {
       const core = app.core as ClientCore;
       while (core.router.leader('b')?.ready !== true) await sleep(10);
       await jobs.add('x', { queue: { topic: 'T', brokerName: 'b', queueId: 0 } });
-      await expect(popAsOlder(core, 'b', 0)).rejects.toThrow('upgrade it to ledgermq 0.5.0');
+      expect(await isMarkedIn(core, 'b')).toBe(true);
     }));
 
   test('so does a broker group that the queue gets later', () =>
@@ -510,23 +497,8 @@ describe('after', () => {
       const core = app.core as ClientCore;
       while (core.router.topic('T')?.route.placement.length !== 2) await sleep(10);
       await jobs.add('x', { queue: { topic: 'T', brokerName: 'b', queueId: 0 } });
-      expect(await codeOf(popAsOlder(core, 'b', 0))).toBe('GROUP_MODE_CONFLICT');
-    }));
-
-  test('an older worker makes a job with keepResult fail, and goes on, also after its restart', () =>
-    simulate(['a'], async ({ client, sleep }) => {
-      const jobs = client().jobs('T');
       await jobs.register();
-      for (const _ of ['started', 'restarted']) {
-        const older = client();
-        await popAsOlder(older.core as ClientCore, 'a', 0);
-        await expect(jobs.add('x', KEEP)).rejects.toThrow(`its worker ${older.clientId} at `);
-        await older.close();
-        await sleep(70_000);
-        await jobs.add('plain');
-        await sleep(1_000);
-      }
-      await jobs.add('x', KEEP);
+      expect(await isMarkedIn(core, 'b')).toBe(true);
     }));
 
   test('an invalid job marks nothing', () =>
@@ -536,7 +508,8 @@ describe('after', () => {
       const invalid = [{ delayMs: 4e11 }, { deliverAt: 9e12 }, { priority: 1 }, { dedupWindowMs: 5 }];
       const codes = await Promise.all(invalid.map((options) => codeOf(jobs.add('x', options))));
       expect(codes).toEqual(['BAD_DELAY', 'BAD_DELAY', 'BAD_REQUEST', 'BAD_REQUEST']);
-      await popAsOlder(app.core as ClientCore, 'a', 0);
+      await jobs.register();
+      expect(await isMarkedIn(app.core as ClientCore, 'a')).toBe(false);
     }));
 
   test('an ordered pop() lets no job overtake one that waits', () =>

@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../src/broker/settings/state/feature-level.ts';
 import type { SimDisk } from '../../sim/disk.ts';
 import { Group } from '../../unit/replica/loaded-group.ts';
 
@@ -13,9 +12,9 @@ const filesOf = (disk: SimDisk): string[] =>
   compressed(disk).map((path) => Buffer.from(disk.visibleBytes(path) as Uint8Array).toString('hex'));
 
 /** The load writes 200 KiB a second. */
-async function loaded(loadMs: number, newestFeatureLevel: number = FEATURE_LEVELS.v9): Promise<Group> {
+async function loaded(loadMs: number): Promise<Group> {
   const group = new Group(1, { segmentBytes: 256 * KIB, catchUpBytesPerSecond: 16 * KIB * KIB });
-  for (const id of ALL) group.start(id, ALL, { newestFeatureLevel });
+  for (const id of ALL) group.start(id, ALL);
   await group.run(loadMs);
   await group.rest();
   return group;
@@ -30,18 +29,6 @@ async function watched(group: Group, ms: number): Promise<number> {
   }
   return most;
 }
-
-test('old segments are compressed when the last replica is upgraded, and not before', async () => {
-  const group = await loaded(8000, FEATURE_LEVELS.v8);
-  for (const id of ALL) {
-    expect(ALL.flatMap((each) => compressed(group.disk(each)))).toEqual([]);
-    group.kill(id);
-    group.start(id, ALL);
-    await group.pass(10_000);
-  }
-  for (const id of ALL) expect(compressed(group.disk(id)).length).toBeGreaterThan(3);
-  for (const id of ALL) expect(rawCount(group.disk(id))).toBeLessThanOrEqual(2);
-});
 
 const DAMAGES: Record<string, (disk: SimDisk, path: string) => unknown> = {
   flipped: (disk, path) =>

@@ -1,7 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import { FEATURE_LEVELS, NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../src/broker/settings/state/feature-level.ts';
 import { packUser, type UserRecord } from '../../../src/protocol/access/user.ts';
-import { Op } from '../../../src/protocol/operations.ts';
 import { ByteWriter } from '../../../src/routing/byte-cursor.ts';
 import { DatagramType } from '../../../src/routing/datagram.ts';
 import type { Destination } from '../../../src/routing/records.ts';
@@ -30,23 +29,21 @@ interface Groups {
 }
 
 /** The leader of a group, with the users of its group. */
-function lead({ routing }: Node, level = NEWEST_FEATURE_LEVEL): BrokerHarness {
+function lead({ routing }: Node): BrokerHarness {
   const access = { mode: 'open', admin: () => null, decoyKey: new Uint8Array(0), random: new SeededRandom(1) } as const;
   const broker = new BrokerHarness({}, undefined, {}, { clusterUsers: routing, access });
-  broker.featureLevel.announcedLevel = () => level;
   broker.replica.leadReady();
-  broker.ask(broker.session(), Op.featureLevelRaise, { level: 0 });
   return broker;
 }
 
 /** Three groups of three. The first replica of each leads. */
-function start(seed: number, options: Partial<NodeOptions> = {}, level = NEWEST_FEATURE_LEVEL): Groups {
+function start(seed: number, options: Partial<NodeOptions> = {}): Groups {
   const world = new World(seed);
   const nodes = cluster(world, 9, options);
   settle(world, nodes);
   const brokers = [0, 1, 2].map((at) => {
     const [leader, ...followers] = nodes.slice(3 * at, 3 * at + 3) as [Node, Node, Node];
-    const broker = lead(leader, level);
+    const broker = lead(leader);
     const { users } = broker.machine;
     for (const { routing } of followers) routing.shareUsers({ users, accepts: () => true, heard: () => undefined });
     return broker;
@@ -194,11 +191,5 @@ describe('users in gossip', () => {
     for (const node of nodes.slice(1)) node.start();
     world.run(1_000);
     expect(first.routing.mayLackUsers()).toBe(false);
-  });
-
-  test('a group with a replica of an earlier release takes no users', () => {
-    const groups = start(6, {}, FEATURE_LEVELS.v6);
-    put(groups, 0, LARGE);
-    expect(repaired(groups)).toBe(false);
   });
 });

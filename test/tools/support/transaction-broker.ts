@@ -33,10 +33,8 @@ export class TransactionBroker {
     limits: Partial<BrokerLimits> = {},
     settings: Partial<Record<SettingName, number>> = {},
     segmentBytes?: number,
-    level = 3,
   ) {
-    const featureLevel = { announcedLevel: () => level, autoRaise: true };
-    this.harness = new BrokerHarness(limits, segmentBytes, settings, { featureLevel });
+    this.harness = new BrokerHarness(limits, segmentBytes, settings);
     this.session = this.harness.session();
     this.lead();
     for (const topic of ['T', 'U'])

@@ -1,5 +1,4 @@
 import { expect } from 'vitest';
-import { FEATURE_LEVELS } from '../../../src/broker/settings/state/feature-level.ts';
 import { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
 import { formatMessageId } from '../../../src/protocol/message-id.ts';
 import type { PullResponse } from '../../../src/protocol/operations/pull.ts';
@@ -17,9 +16,8 @@ export const idOf = (low: number): string => formatMessageId({ high: HIGH, low }
 export class FilledLog extends TimerHarness {
   #filled = 1_000_000;
 
-  constructor(level: number = FEATURE_LEVELS.v5) {
+  constructor() {
     super({ T: 2, U: 1 }, SEGMENT);
-    this.command({ type: 'featureLevelRaise', level });
   }
 
   get start(): number {

@@ -21,13 +21,8 @@ import { MemoryIds, MemoryQueues } from '../../../tools/support/fake-stores.ts';
 
 const QUEUES = 4;
 
-function start(level: number = FEATURE_LEVELS.v3): BrokerHarness {
+function start(): BrokerHarness {
   const broker = BrokerHarness.ready({ T: QUEUES });
-  if (level > 1) {
-    const body = encodeCommand({ type: 'featureLevelRaise', level });
-    broker.replica.propose(EntryType.command, 0, 0, readU32(body, 0), body);
-    broker.replica.settle();
-  }
   const session = broker.session();
   for (let queueId = 0; queueId < QUEUES; queueId++) broker.sent(session, 'T', queueId, makeBatch({ count: 10 }));
   return broker;
@@ -51,16 +46,6 @@ const refusalOrIds = (answer: unknown): unknown =>
     : (answer as { queues: { queueId: number }[] }).queues.map(({ queueId }) => queueId);
 
 describe('a group and its strategy', () => {
-  test('below feature level 3 only sticky is taken, with a code that says so', () => {
-    const broker = start(FEATURE_LEVELS.v2);
-    const session = broker.session();
-    for (const strategy of ALLOCATE_STRATEGIES) {
-      const answer = refusalOrIds(broker.ask(session, Op.groupJoin, joinOf('a@1', strategy)));
-      if (strategy === 'sticky') expect(answer).toEqual([0, 1, 2, 3]);
-      else expect(answer).toBe('FEATURE_LEVEL');
-    }
-  });
-
   test('the first member decides; another strategy, other zones or rooms are refused; one that is alone may change its mind', () => {
     const broker = start();
     const [a, b] = [broker.session(), broker.session()];

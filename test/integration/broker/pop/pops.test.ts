@@ -863,8 +863,6 @@ describe('pop', () => {
       [{ group: '' }, 'BAD_NAME'],
     ] as const)
       expect(await pop(broker, session, wanted)).toBe(code);
-    const old = BrokerHarness.ready({ T: 1 });
-    expect(await pop(old, old.session())).toBe('FEATURE_LEVEL');
     broker.replica.follow(9);
     expect(await pop(broker, session)).toBe('NOT_LEADER');
   });

@@ -2,7 +2,6 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { readU32 } from '../../../../src/base/bytes.ts';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { type Command, encodeCommand } from '../../../../src/broker/state/commands.ts';
 import { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
 import { ReceivedBatch } from '../../../../src/client/message.ts';
@@ -40,15 +39,17 @@ function batch(first: number, count: number): Uint8Array {
   return encodeBatch(messages, header, 0, 0, count, Buffer.allocUnsafeSlow, null).bytes.slice();
 }
 
-/** A queue with batches of `count` messages, and the member that owns it. */
-function start(level: number = FEATURE_LEVELS.v7, count = COUNT, batches = 2) {
+/**
+ * A queue with batches of `count` messages, and the member that owns it.
+ * @param isShared false: each retry has a reference of its own, as those that may be late do
+ */
+function start(isShared = true, count = COUNT, batches = 2) {
   const broker = BrokerHarness.ready({ T: 1 });
   const propose = (command: Command): void => {
     const body = encodeCommand(command);
     broker.replica.propose(EntryType.command, 0, 0, readU32(body, 0), body);
     broker.replica.settle();
   };
-  propose({ type: 'featureLevelRaise', level });
   const session = broker.session();
   for (const i of range(0, batches)) broker.sent(session, 'T', 0, batch(i * count, count));
   const member = { group: 'g', member: 'm' };
@@ -68,7 +69,7 @@ function start(level: number = FEATURE_LEVELS.v7, count = COUNT, batches = 2) {
   };
   /** Sends all requests before the first is applied. @returns the errors of each */
   const fail = async (requests: readonly SentBackMessage[][], topic = 'T'): Promise<number[][]> => {
-    const request = { ...member, topic, queueId: 0, epoch: epochOf(topic), maxReconsumeTimes: 16 };
+    const request = { ...member, topic, queueId: 0, epoch: epochOf(topic), maxReconsumeTimes: 16, mayBeLate: !isShared };
     const ids = requests.map((messages) => broker.request(session, Op.sendBack, { ...request, messages }));
     const errors: number[][] = [];
     for (const id of ids) errors.push(((await answer(id)) as { errors: number[] }).errors);
@@ -151,12 +152,6 @@ describe('neighbours that are retried at the same time', () => {
     expect(await bodies()).toEqual(MESSAGES.map(({ offset }) => offset));
   });
 
-  test('have a reference each below feature level 7: an older replica must read the log', async () => {
-    const { broker, fail } = start(FEATURE_LEVELS.v6);
-    await fail([MESSAGES]);
-    expect(broker.machine.timers.wheel.pending).toBe(MESSAGES.length);
-  });
-
   test('wait at the level that each asked for', async () => {
     const { broker, fail, pass, bodies } = start();
     await fail([
@@ -197,7 +192,7 @@ describe('neighbours that are retried at the same time', () => {
   });
 
   test('are accepted up to the limit of the queue, and only the others are refused', async () => {
-    const { fail } = start(FEATURE_LEVELS.v7, 1_000, 9);
+    const { fail } = start(true, 1_000, 9);
     await fail(range(0, 8).map((i) => failed(range(1_000 * i, 1_000 * (i + 1)))));
     const offsets = range(8_000, 9_000);
     const expected = offsets.map((offset) => (offset < StateLimits.maxSentBackPerQueue ? 0 : ERRORS.TOO_MANY.number));
@@ -242,7 +237,7 @@ describe('neighbours that are retried at the same time', () => {
   test.each([HOT, COLD])(
     'are examined in bounded numbers by a pull with a filter; in memory from %d',
     async (hotFrom) => {
-      const { broker, fail, pass, pull } = start(FEATURE_LEVELS.v7, 1_000, 1);
+      const { broker, fail, pass, pull } = start(true, 1_000, 1);
       await fail([failed(range(0, 1_000))]);
       await pass(DELAY_MS);
       broker.replica.hotFrom = hotFrom;
@@ -271,8 +266,8 @@ describe('neighbours that are retried at the same time', () => {
     async (hotFrom) => {
       const requests = fc.array(request, { minLength: 1, maxLength: 3 });
       const property = fc.asyncProperty(requests, requests, reading, async (first, again, { wanted, ...read }) => {
-        const history = async (level: number): Promise<unknown[]> => {
-          const { broker, fail, pass, drain } = start(level);
+        const history = async (isShared: boolean): Promise<unknown[]> => {
+          const { broker, fail, pass, drain } = start(isShared);
           broker.replica.hotFrom = hotFrom;
           const seen: unknown[] = [await fail([failed([2 * COUNT - 1])])];
           for (const messages of first) seen.push(await fail([messages]));
@@ -293,7 +288,7 @@ describe('neighbours that are retried at the same time', () => {
           expect(replayed.snapshot()).toEqual(broker.machine.snapshot());
           return seen;
         };
-        expect(await history(FEATURE_LEVELS.v7)).toEqual(await history(FEATURE_LEVELS.v6));
+        expect(await history(true)).toEqual(await history(false));
       });
       await fc.assert(property, { numRuns: 40 });
     },
@@ -324,12 +319,12 @@ describe('a pop on a retry topic', () => {
         wanted,
         fc.boolean(),
         async (steps, filter, ordered) => {
-          const history = async (level: number) => {
-            const { broker, session, answer, fail, pass, drain } = start(level);
+          const history = async (isShared: boolean) => {
+            const { broker, session, answer, fail, pass, drain } = start(isShared);
             await fail([
               [...failed([0]), ...failed(range(2, 9)), ...failed([10]), ...failed(range(11, 35), { attempts: 2 })],
             ]);
-            expect(broker.machine.timers.wheel.pending).toBe(level === 7 ? 5 : 33);
+            expect(broker.machine.timers.wheel.pending).toBe(isShared ? 5 : 33);
             await pass(DELAY_MS);
             broker.replica.hotFrom = hotFrom;
             const seen: unknown[] = [];
@@ -380,7 +375,7 @@ describe('a pop on a retry topic', () => {
             dead += letters.length;
             return [seen, letters];
           };
-          expect(await history(FEATURE_LEVELS.v7)).toEqual(await history(FEATURE_LEVELS.v6));
+          expect(await history(true)).toEqual(await history(false));
         },
       );
       await fc.assert(property, { numRuns: 25 });

@@ -1,6 +1,5 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { Ended } from '../../../../src/broker/transactions/state/ended-transactions.ts';
 import type { TransactionOutcome } from '../../../../src/protocol/operations/transactions.ts';
 import { type Half, TransactionBroker } from '../../../tools/support/transaction-broker.ts';
@@ -63,8 +62,8 @@ class Model {
   readonly sent: Sent[] = [];
   readonly order: [number, number][][] = [[], []];
 
-  constructor(level: number) {
-    this.broker = new TransactionBroker({}, SETTINGS, undefined, level);
+  constructor() {
+    this.broker = new TransactionBroker({}, SETTINGS);
   }
 
   run(steps: readonly Step[]): void {
@@ -170,7 +169,7 @@ describe('transactions, any order of events', () => {
   test('exactly one outcome each: committed is seen once and in order, all else never, on every replica alike', () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
-        const model = new Model(FEATURE_LEVELS.v3);
+        const model = new Model();
         model.run(steps);
         model.check();
       }),
@@ -182,7 +181,7 @@ describe('transactions, any order of events', () => {
     const steps = fc.oneof({ weight: 3, arbitrary: step }, { weight: 1, arbitrary: list });
     fc.assert(
       fc.property(fc.array(steps, { minLength: 20, maxLength: 40 }), (all) => {
-        const model = new Model(FEATURE_LEVELS.v7);
+        const model = new Model();
         model.run(all);
         model.check();
       }),

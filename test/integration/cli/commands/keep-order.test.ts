@@ -46,22 +46,6 @@ test('--keep-order names the producers that it cannot stop, group explain shows 
   });
 });
 
-test('below feature level 13, commands move keys as before, and warn of the fencing tokens', async () => {
-  const cluster = await TestCluster.start({ featureLevelAutoRaise: 'off' }, { groups: 2, replicas: 1 });
-  onTestFinished(() => cluster.stop());
-  await cluster.json('cluster', 'upgrade', '--level', '12');
-  for (const topic of ['orders', 'refunds']) await cluster.json('topic', 'create', topic, '--queues', '1');
-  const warning = (topics: string) => ({
-    exit: 0,
-    stderr: expect.stringMatching(
-      `^warning: keys of ${topics} have moved, .* below feature level 13.* fencing tokens .*\n$`,
-    ),
-  });
-
-  expect(await cluster.cli('topic', 'update', 'orders', '--queues', '2')).toMatchObject(warning('orders'));
-  expect(await cluster.cli('cluster', 'drain', 'b')).toMatchObject(warning('orders, refunds'));
-});
-
 test('commands warn of delayed messages whose keys leave their broker group, also with --keep-order', async () => {
   const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
   onTestFinished(() => cluster.stop());

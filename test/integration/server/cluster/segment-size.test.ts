@@ -56,26 +56,6 @@ describe('a new group', () => {
     await expectWhole(group, segmentBytes);
   });
 
-  test.for<[string, number, Partial<BrokerConfig>, number]>([
-    ['keeps out the releases that do not know its size', 10, {}, 12],
-    ['lets all releases in if it has the default size', 100, {}, 1],
-    ['lets all releases in if it has a setting', 10, { segmentBytes: 512 * MIB }, 1],
-  ])('with a held feature level %s', async ([, volumeGib, config, format]) => {
-    const group = new Group(1, UNSET);
-    for (const id of ALL) start(group, id, volumeGib, { ...config, featureLevelAutoRaise: 'off' });
-    await group.run(3_000);
-    for (const id of ALL) {
-      expect(group.servers.get(id)?.stateMachine?.featureLevel).toBe(1);
-      group.kill(id);
-      const formats: number[] = [];
-      await group.decide(
-        id,
-        async (disk) => void formats.push(parseMeta(await readText(disk, '/data/meta.json'), '/data').formatVersion),
-      );
-      expect(formats).toEqual([format]);
-    }
-  });
-
   test('with different settings starts, and warns', async () => {
     const group = new Group(1);
     for (const id of ALL) start(group, id, 10, id === 3 ? { segmentBytes: GIB } : {});

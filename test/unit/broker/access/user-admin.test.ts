@@ -1,5 +1,4 @@
 import { describe, expect, test } from 'vitest';
-import { FEATURE_LEVELS, NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import { DEFAULT_ITERATIONS } from '../../../../src/protocol/access/scram.ts';
 import type { UserRecord } from '../../../../src/protocol/access/user.ts';
 import { hashOfUser } from '../../../../src/protocol/access/user-versions.ts';
@@ -12,11 +11,9 @@ const [OLD, NEW] = [verifier('A'), verifier('B')];
 const SALT = 'A'.repeat(24);
 const BILLING = userOf('billing', { salt: SALT, iterations: DEFAULT_ITERATIONS, passwords: [OLD] });
 
-function start(level: number = NEWEST_FEATURE_LEVEL) {
+function start() {
   const broker = BrokerHarness.ready();
-  broker.featureLevel.announcedLevel = () => level;
   const session = broker.session();
-  broker.ask(session, Op.featureLevelRaise, { level: 0 });
   const put = (user: UserRecord, kept: readonly number[] = [], keptFrom = '') =>
     broker.ask(session, Op.userPut, { user, kept, keptFrom });
   const list = (name = '', keys = false, after = '') => broker.ask(session, Op.userList, { name, after, keys });
@@ -113,11 +110,5 @@ describe('requests about users', () => {
     const { broker, put } = start();
     expect(put({ ...BILLING, ...fault })).toBe('BAD_REQUEST');
     expect(broker.machine.users.size).toBe(0);
-  });
-
-  test('a group with a replica of an earlier release refuses users', () => {
-    const { put, list } = start(FEATURE_LEVELS.v6);
-    expect(put(BILLING)).toBe('FEATURE_LEVEL');
-    expect(list().users).toEqual([]);
   });
 });

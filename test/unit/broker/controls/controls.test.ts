@@ -205,18 +205,15 @@ describe('a rate', () => {
     expect(await broker.pop(broker.worker)).toMatchObject({ count: 0 });
   });
 
-  test.each([
-    [8, 10],
-    [9, 1],
-  ])('that is changed ten times at feature level %i allows %i messages', async (level, allowed) => {
-    const broker = new ControlledBroker(1, level);
+  test('that is changed ten times allows one message', async () => {
+    const broker = new ControlledBroker();
     broker.fill(20);
     let delivered = 0;
     for (let change = 0; change < 10; change++) {
       broker.limit({ messages: 1 + (change % 2) });
       delivered += (await broker.pop(broker.worker)).count;
     }
-    expect(delivered).toBe(allowed);
+    expect(delivered).toBe(1);
   });
 
   test('that is lowered after a burst waits for one of its intervals', async () => {
@@ -338,7 +335,7 @@ describe('settings', () => {
     expect(await broker.popped(waiting)).toMatchObject({ baseOffset: 1, count: 1 });
   });
 
-  test('decide about the messages that a member of an earlier release sends back', async () => {
+  test('decide about the messages that a member sends back before it has heard of them', async () => {
     const broker = filled();
     const epoch = broker.join(broker.worker, 'g', 'm').queues[0]?.epoch ?? 0;
     broker.set({ maxAttempts: 2, retryDelaysMs: [70] });
@@ -366,13 +363,6 @@ describe('the table', () => {
     expect(broker.limit({ messages: 1 })).toBe('TOPIC_NOT_FOUND');
     expect(broker.ask(broker.operator, Op.groupDelete, { ...GROUP, deadLetters: false })).toEqual({ deadLetters: 0 });
     expect(broker.listed()).toBeUndefined();
-  });
-
-  test('needs feature level 8', () => {
-    const broker = new ControlledBroker(1, 7);
-    expect([broker.set({ maxAttempts: 1 }), broker.pause(), broker.limit({ messages: 1 })]).toEqual(
-      Array(3).fill('FEATURE_LEVEL'),
-    );
   });
 
   test('is listed in parts, and has a limit', async () => {

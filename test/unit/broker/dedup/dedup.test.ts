@@ -23,9 +23,7 @@ class Group {
   readonly harness = BrokerHarness.ready({ T: 2, U: 1 });
   readonly session = this.harness.session();
 
-  constructor(level = 8) {
-    this.harness.featureLevel.announcedLevel = () => level;
-    this.harness.ask(this.session, Op.featureLevelRaise, { level });
+  constructor() {
   }
 
   propose(batch: Uint8Array, topic = 'T', queueId = 0): number {
@@ -192,10 +190,6 @@ describe('deduplication', () => {
     const group = new Group();
     const before = group.harness.machine.appliedIndex;
     expect([group.send(batch), group.harness.machine.appliedIndex]).toEqual([[ERRORS.BAD_REQUEST.number, -1], before]);
-  });
-
-  test('it needs feature level 8', () => {
-    expect(new Group(7).send(keyed('k'))).toEqual([ERRORS.FEATURE_LEVEL.number, -1]);
   });
 });
 

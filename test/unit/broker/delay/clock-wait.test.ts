@@ -1,5 +1,4 @@
 import { describe, expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import type { PullResponse } from '../../../../src/protocol/operations/pull.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { batchIdLow } from '../../../../src/protocol/record-batch.ts';
@@ -9,10 +8,6 @@ const MINUTE = 60_000;
 
 /** A group whose clocks can be set back. Its log time then runs at half speed, as that of LogClock does. */
 class Clocks extends FilledLog {
-  constructor(level: number = FEATURE_LEVELS.v8) {
-    super(level);
-  }
-
   get wallMs(): number {
     return this.now - this.broker.replica.aheadMs;
   }
@@ -158,14 +153,5 @@ describe('while log time is ahead of the clocks', () => {
     expect(group.broker.replica.positions).toHaveLength(entries);
     await group.pass(1);
     expect(group.delivered()).toBe(1);
-  });
-
-  test('below level 8, log time alone decides: older replicas cannot postpone', async () => {
-    const group = new Clocks(FEATURE_LEVELS.v7);
-    group.setBack(8 * HOUR);
-    expect(group.send({ deliverAt: group.wallMs + HOUR })).toEqual([0, 0]);
-    group.send({ deliverAt: group.now + 1_000 });
-    await group.live(2_000);
-    expect(group.delivered()).toBe(2);
   });
 });

@@ -4,7 +4,6 @@ import { MAX_SEND_DELAY_MS } from '../../../../src/base/delay-table.ts';
 import { WaitingReferences } from '../../../../src/broker/delay/waiting-references.ts';
 import { StateLimits } from '../../../../src/broker/limits.ts';
 import { delayCause } from '../../../../src/broker/refusals/delay-cause.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { compressor } from '../../../../src/protocol/body-codecs.ts';
 import { ERRORS } from '../../../../src/protocol/errors.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
@@ -16,12 +15,6 @@ import { DAY, FilledLog, HOUR, idOf } from '../filled-log.ts';
 import { TimerHarness } from './timer-harness.ts';
 
 const REFUSED = ERRORS.BAD_DELAY.number;
-
-function atLevel(level: number): TimerHarness {
-  const timers = new TimerHarness();
-  timers.command({ type: 'featureLevelRaise', level });
-  return timers;
-}
 
 /** Lets log time jump, which spares the periodic work of the time between. */
 async function skip(timers: TimerHarness, ms: number): Promise<void> {
@@ -44,14 +37,8 @@ function occupyFarHours(timers: TimerHarness, hours: number): number {
 }
 
 describe('the longest delay', () => {
-  test('is 40 days below feature level 13, and the refusal names the upgrade', () => {
-    const timers = atLevel(FEATURE_LEVELS.v12);
-    expect([0, 1].map((more) => errorOf(timers, timers.now + 40 * DAY + more))).toEqual([0, REFUSED]);
-    expect(causeIn(timers)).toMatch(/more than 40 days .* `ledgermq cluster upgrade`/);
-  });
-
-  test('is ten years from level 13 on, and the message is not early', async () => {
-    const timers = atLevel(FEATURE_LEVELS.v13);
+  test('is ten years, and the message is not early', async () => {
+    const timers = new TimerHarness();
     expect([0, 1].map((more) => timers.send({ delayMs: MAX_SEND_DELAY_MS + more })[0])).toEqual([0, REFUSED]);
     await skip(timers, MAX_SEND_DELAY_MS - 1);
     expect(timers.delivered()).toBe(0);
@@ -61,7 +48,7 @@ describe('the longest delay', () => {
 });
 
 test('a delivered message stays delivered when its level gets longer', async () => {
-  const log = new FilledLog(FEATURE_LEVELS.v13);
+  const log = new FilledLog();
   log.send({ level: 1 }, { idLow: 1 });
   await log.pass(2_000, 500);
   log.command({ type: 'delayLevelsSet', delaysMs: [HOUR] });
@@ -70,7 +57,7 @@ test('a delivered message stays delivered when its level gets longer', async () 
 
 describe('with all far hours occupied', () => {
   test('only a message for a further far hour is refused, and the remedy works', async () => {
-    const timers = atLevel(FEATURE_LEVELS.v13);
+    const timers = new TimerHarness();
     const last = occupyFarHours(timers, StateLimits.maxFarHours);
     const midnight = Math.ceil(last / 24 + 1) * DAY;
     const times = [midnight + HOUR, last * HOUR + 5, timers.now + 400 * DAY];
@@ -84,7 +71,7 @@ describe('with all far hours occupied', () => {
   });
 
   test('a moved job is taken, and a half message only if its commit could get an hour', () => {
-    const timers = atLevel(FEATURE_LEVELS.v13);
+    const timers = new TimerHarness();
     const last = occupyFarHours(timers, StateLimits.maxFarHours);
     const { limits } = timers.broker.machine.timers;
     const further = Math.ceil(last / 24 + 1) * DAY + HOUR;
@@ -97,7 +84,7 @@ describe('with all far hours occupied', () => {
   });
 
   test('a new leader reads only the first of them, and few stay in memory', async () => {
-    const timers = atLevel(FEATURE_LEVELS.v13);
+    const timers = new TimerHarness();
     const { broker, replica } = timers.broker;
     occupyFarHours(timers, 3_000);
     expect(broker.gauges.nearTimers).toBeLessThanOrEqual(1_024);
@@ -113,7 +100,7 @@ describe('with all far hours occupied', () => {
 });
 
 test('a far timer that makes room for another does not load due ones again that are being read', async () => {
-  const timers = atLevel(FEATURE_LEVELS.v13);
+  const timers = new TimerHarness();
   const { broker, session } = timers;
   const { replica, clock } = broker;
   const turns = async () => {
@@ -178,7 +165,7 @@ describe('a reminder that retention has passed', () => {
   const cancel = (log: FilledLog, low: number) => log.ask(Op.delayCancel, { id: idOf(low), topic: 'T' });
 
   test('is found without a search of the other hours', async () => {
-    const log = new FilledLog(FEATURE_LEVELS.v13);
+    const log = new FilledLog();
     for (let low = 1; low <= 20; low++) log.send({ delayMs: 100 * DAY + low * HOUR }, { idLow: low });
     const { endPosition } = log.broker.machine;
     await log.fill(9);
@@ -195,7 +182,7 @@ describe('a reminder that retention has passed', () => {
   });
 
   test.each([1, 2, 3, 4])('is found although a trim overtakes read %i of the search', async (slowRead) => {
-    const log = new FilledLog(FEATURE_LEVELS.v13);
+    const log = new FilledLog();
     const { replica, machine } = log.broker;
     log.send({ delayMs: 100 * DAY }, { idLow: 1 });
     await log.fill(6);
@@ -217,7 +204,7 @@ describe('a reminder that retention has passed', () => {
   });
 
   test('frees its hour if it was cancelled, and stays cancelled when that hour is used again', async () => {
-    const log = new FilledLog(FEATURE_LEVELS.v13);
+    const log = new FilledLog();
     const { timers } = log.broker.machine;
     const deliverAt = log.now + 100 * DAY;
     log.send({ deliverAt }, { idLow: 1 });
@@ -236,7 +223,7 @@ describe('a reminder that retention has passed', () => {
     [1, 1],
     [10, 0],
   ])('stays in its compressed batch until half of that is cancelled: %i of 20 leave %i', async (cancelled, left) => {
-    const log = new FilledLog(FEATURE_LEVELS.v13);
+    const log = new FilledLog();
     const noise = (i: number) => createHash('sha512').update(`${i}`).digest();
     const messages = Array.from({ length: 20 }, (_, i) => ({
       body: Buffer.concat([noise(i), Buffer.alloc(300)]),
@@ -265,7 +252,7 @@ describe('a reminder that retention has passed', () => {
   });
 
   test('does not pass for delivered because of a copy that was never used', async () => {
-    const log = new FilledLog(FEATURE_LEVELS.v13);
+    const log = new FilledLog();
     const { replica } = log.broker;
     log.send({ delayMs: 100 * DAY }, { idLow: 1 });
     const { propose } = replica;
@@ -279,7 +266,7 @@ describe('a reminder that retention has passed', () => {
   });
 
   test('does not pass for delivered between its last copy and the trim', async () => {
-    const log = new FilledLog(FEATURE_LEVELS.v13);
+    const log = new FilledLog();
     const { replica, machine } = log.broker;
     log.send({ delayMs: 100 * DAY }, { idLow: 1, count: 2 });
     await cancel(log, 1);

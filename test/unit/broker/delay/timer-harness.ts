@@ -1,7 +1,6 @@
 import { readU32 } from '../../../../src/base/bytes.ts';
 import type { BrokerLimits } from '../../../../src/broker/limits.ts';
 import { type DeliveryReference, encodeDelivery } from '../../../../src/broker/references/state/delivery.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { type Command, encodeCommand } from '../../../../src/broker/state/commands.ts';
 import type { PullResponse } from '../../../../src/protocol/operations/pull.ts';
 import type { PulledBatch } from '../../../../src/protocol/pulled-batch.ts';
@@ -23,7 +22,7 @@ function deferralOf(delay: Delay): NonNullable<BatchOptions['deferral']> {
   return { flag: BatchFlag.deliverAt, delay: delay.deliverAt };
 }
 
-/** A leader with support for delays. Its clock and the log time advance together. */
+/** A leader. Its clock and the log time advance together. */
 export class TimerHarness {
   readonly broker: BrokerHarness;
   readonly session: FakeSession;
@@ -31,7 +30,6 @@ export class TimerHarness {
 
   constructor(topics: Record<string, number> = { T: 2 }, segmentBytes?: number, limits: Partial<BrokerLimits> = {}) {
     this.broker = BrokerHarness.ready(topics, limits, segmentBytes);
-    this.command({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v3 });
     this.session = this.broker.session();
   }
 

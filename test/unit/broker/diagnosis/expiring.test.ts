@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { retentionFindings } from '../../../../src/dashboard/diagnosis/findings.ts';
 import type { Diagnosis } from '../../../../src/protocol/operations/diagnosis.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
@@ -8,7 +7,7 @@ import { DAY, FilledLog, HOUR } from '../filled-log.ts';
 
 /** A log of several segments, all written at one time. */
 function filled(): FilledLog {
-  const log = new FilledLog(FEATURE_LEVELS.v8);
+  const log = new FilledLog();
   for (let i = 0; i < 9; i++) log.broker.sent(log.session, 'U', 0, makeBatch({ bodyBytes: 8_000, idLow: i }));
   return log;
 }

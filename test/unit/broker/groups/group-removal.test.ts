@@ -2,7 +2,6 @@ import { describe, expect, test, vi } from 'vitest';
 import { readU32 } from '../../../../src/base/bytes.ts';
 import type { GroupState } from '../../../../src/broker/groups/state/groups.ts';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { type Command, encodeCommand } from '../../../../src/broker/state/commands.ts';
 import { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
@@ -19,9 +18,8 @@ function apply(broker: BrokerHarness, command: Command): void {
   broker.replica.settle();
 }
 
-function start(level: number = FEATURE_LEVELS.v7): { broker: BrokerHarness; session: FakeSession } {
+function start(): { broker: BrokerHarness; session: FakeSession } {
   const broker = BrokerHarness.ready({ T: 1 });
-  apply(broker, { type: 'featureLevelRaise', level });
   const session = broker.session();
   for (let idLow = 0; idLow < 3; idLow++) broker.sent(session, 'T', 0, makeBatch({ idLow }));
   return { broker, session };
@@ -110,12 +108,6 @@ describe('a consumer group is deleted', () => {
     broker.ask(session, Op.groupLeave, { group: 'g', member: 'a@1' });
     expect(remove(broker, session, 'g')).toEqual({ deadLetters: 0 });
   });
-
-  test('not by a group that has replicas of an older release', () => {
-    const { broker, session } = start(FEATURE_LEVELS.v6);
-    commit(broker, session, 'g', 2);
-    expect(remove(broker, session, 'g')).toBe('FEATURE_LEVEL');
-  });
 });
 
 describe('a consumer group expires', () => {
@@ -174,15 +166,6 @@ describe('a consumer group expires', () => {
     apply(broker, { type: 'setSetting', name: 'groupIdleMs', value: 0 });
     commit(broker, session, 'done', 3);
     expect(names(broker, 400 * DAY_MS)).toContain('done');
-  });
-
-  test('groups of a time before its level count as used at the raise', () => {
-    const { broker, session } = start(FEATURE_LEVELS.v6);
-    commit(broker, session, 'g', 3);
-    expect(names(broker, 100 * DAY_MS)).toEqual(['g']);
-    apply(broker, { type: 'featureLevelRaise', level: FEATURE_LEVELS.v7 });
-    expect(names(broker, 29 * DAY_MS)).toEqual(['g']);
-    expect(names(broker, 2 * DAY_MS)).toEqual([]);
   });
 });
 

@@ -36,7 +36,7 @@ describe('membership changes', () => {
     expect(broker.events).toContain('replica remove');
   });
 
-  test.each<ErrorCode>(['NOT_LEADER', 'BAD_REQUEST', 'FEATURE_LEVEL', 'DEADLINE_EXCEEDED'])(
+  test.each<ErrorCode>(['NOT_LEADER', 'BAD_REQUEST', 'NOT_READY', 'DEADLINE_EXCEEDED'])(
     'raft add and remove: a refusal with %s is passed on, and noted',
     async (code) => {
       const broker = BrokerHarness.ready();

@@ -1,6 +1,5 @@
 import { describe, expect, test } from 'vitest';
 import { LOCK_MS } from '../../../../src/broker/groups/lock-service.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { ERRORS } from '../../../../src/protocol/errors.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
@@ -10,8 +9,8 @@ const QUEUE = { topic: 'T', queueId: 0 };
 class Broker extends BrokerHarness {
   readonly gateway = this.session();
 
-  constructor(level: number = FEATURE_LEVELS.v8) {
-    super({}, undefined, {}, { featureLevel: { announcedLevel: () => level, autoRaise: true } });
+  constructor() {
+    super();
     this.replica.leadReady();
     this.replica.settle();
     this.ask(this.gateway, Op.topicCreate, { topic: 'T', queues: 2, perm: 6, messageType: 'normal', replication: 2 });
@@ -215,7 +214,7 @@ describe('a commit backwards', () => {
     broker.ask(broker.gateway, Op.offsetFetch, { group: 'g', queues: [QUEUE] }).offsets[0];
 
   test('takes effect only if it asks to, is known to retention, and survives a failover', () => {
-    const broker = new Broker(FEATURE_LEVELS.v9);
+    const broker = new Broker();
     broker.enter('a');
     expect([broker.commit('a', 4), broker.commit('a', 2), stored(broker)]).toEqual([0, 0, 4]);
     const { rewinds } = broker.machine.groups;
@@ -225,7 +224,7 @@ describe('a commit backwards', () => {
   });
 
   test('is refused while another member has the lock', () => {
-    const broker = new Broker(FEATURE_LEVELS.v9);
+    const broker = new Broker();
     for (const member of ['a', 'b']) broker.enter(member);
     broker.locks('a');
     expect([broker.commit('a', 4), broker.commit('b', 2, true), stored(broker)]).toEqual([
@@ -236,19 +235,10 @@ describe('a commit backwards', () => {
   });
 
   test('is refused in a group that pops', () => {
-    const broker = new Broker(FEATURE_LEVELS.v9);
+    const broker = new Broker();
     broker.commit('', 3);
     broker.pop();
     expect([broker.commit('', 1, true), stored(broker)]).toEqual([ERRORS.GROUP_MODE_CONFLICT.number, 3]);
-  });
-
-  test('is refused below feature level 9', () => {
-    const broker = new Broker();
-    expect([broker.commit('', 4, true), broker.commit('', 2, true), stored(broker)]).toEqual([
-      0,
-      ERRORS.FEATURE_LEVEL.number,
-      4,
-    ]);
   });
 });
 

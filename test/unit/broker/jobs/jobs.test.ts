@@ -1,6 +1,5 @@
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { dedupProperties } from '../../../../src/protocol/dedup.ts';
 import { formatMessageId } from '../../../../src/protocol/message-id.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
@@ -9,7 +8,7 @@ import { BatchFlag } from '../../../../src/protocol/record-batch.ts';
 import { consumerLags } from '../../../../src/server/monitoring/consumer-lag.ts';
 import { countingScheduler } from '../../../tools/support/counting-scheduler.ts';
 import { type BatchOptions, makeBatch } from '../../../tools/support/fake-broker.ts';
-import { offsetsOf, PopBroker } from '../../../tools/support/pop-broker.ts';
+import { offsetsOf } from '../../../tools/support/pop-broker.ts';
 import { DAY, SmallDisks } from '../retention/backlog/small-disks.ts';
 
 const idHigh = Uint8Array.of(9, 9, 9, 9, 9, 9, 9, 9);
@@ -23,8 +22,8 @@ const sendOf = (topic: string, { length }: Uint8Array) => ({
 
 class Jobs extends SmallDisks {
   /** Stores jobs whose ids are their offsets. */
-  constructor(count: number, more: BatchOptions = {}, formedAt?: number) {
-    super(formedAt === undefined ? {} : { formedAt });
+  constructor(count: number, more: BatchOptions = {}) {
+    super();
     if (count > 0) this.broker.sent(this.session, 'jobs', 0, makeBatch({ idHigh, count, ...more }));
   }
 
@@ -196,7 +195,7 @@ describe('the state of a job', () => {
 describe('a dead letter is not dead again', () => {
   /** Job 0 is a dead letter. */
   async function withLetter(): Promise<Jobs> {
-    const jobs = new Jobs(1, {}, FEATURE_LEVELS.v12);
+    const jobs = new Jobs(1);
     await letDie(jobs);
     return jobs;
   }
@@ -338,14 +337,11 @@ describe('removal', () => {
     expect([offsetsOf(popped), jobs.state.pop.waitingCount]).toEqual([[3], 0]);
   });
 
-  test.each([
-    ['maxRemovedJobs', FEATURE_LEVELS.v10],
-    ['maxRemovedRuns', FEATURE_LEVELS.v11],
-  ])('is refused at %s, until the group has passed removed jobs', async (limit, level) => {
+  test('is refused at maxRemovedRuns, until the group has passed removed jobs', async () => {
     const before = { ...StateLimits };
-    Object.assign(StateLimits, { [limit]: 2 });
+    Object.assign(StateLimits, { maxRemovedRuns: 2 });
     onTestFinished(() => void Object.assign(StateLimits, before));
-    const jobs = new Jobs(6, {}, level);
+    const jobs = new Jobs(6);
     await jobs.pop({ maxMessages: 1 });
     expect([await jobs.remove(1), await jobs.remove(3), await jobs.remove(4)]).toEqual([true, true, 'TOO_MANY']);
     await jobs.pop({ maxMessages: 1 });
@@ -384,13 +380,5 @@ describe('a key that is unique until finished', () => {
     expect(await jobs.send(unique(1))).toEqual([null]);
     jobs.broker.replica.passTime(1_000);
     expect([(await jobs.stateOf(0))?.state, await jobs.send(unique(2))]).toEqual(['expired', [1]]);
-  });
-
-  test('is refused below feature level 9', async () => {
-    const broker = new PopBroker(1, 8);
-    const [session, batch] = [broker.session(), makeBatch(unique(0))];
-    expect(await broker.answer(session, broker.request(session, Op.sendUnique, sendOf('T', batch), batch))).toBe(
-      'FEATURE_LEVEL',
-    );
   });
 });

@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest';
 import { Phase } from '../../../../src/broker/pop/state/checkpoints.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { formatMessageId, parseMessageId } from '../../../../src/protocol/message-id.ts';
 import type { ListedState } from '../../../../src/protocol/operations/job-lists.ts';
 import { REASON_NOT_RETAINED } from '../../../../src/protocol/operations/jobs.ts';
@@ -15,8 +14,8 @@ const jobOf = (low: number) => ({ ...JOBS, id: formatMessageId({ high: idHigh, l
 const numbers = (length: number): number[] => Array.from({ length }, (_, i) => i);
 
 class Lists extends SmallDisks {
-  constructor(formedAt: number = FEATURE_LEVELS.v10) {
-    super({ formedAt });
+  constructor() {
+    super();
     this.place('g', 0);
   }
 
@@ -146,7 +145,7 @@ test('an error is read from the files, is in a snapshot, and says when retention
 });
 
 test('a filter by error counts the retries that it passes over because their error is deleted', async () => {
-  const lists = new Lists(FEATURE_LEVELS.v11);
+  const lists = new Lists();
   lists.sendJobs(1);
   await lists.fail('503');
   expect(await lists.page('retrying', { error: '404' })).toEqual({ jobs: [] });
@@ -201,18 +200,6 @@ test('jobs that ran early in any order are read as themselves, also after retent
   lists.expectSameElsewhere();
 });
 
-test('below feature level 10, retries lack their errors, and only they can run early', async () => {
-  const lists = new Lists(FEATURE_LEVELS.v9);
-  lists.broker.sent(lists.session, 'jobs', 0, makeBatch({ idHigh }));
-  lists.delay(1, { delayMs: DAY });
-  await lists.fail('503');
-  expect((await lists.page('retrying')).jobs.map(({ reason }) => reason)).toEqual([undefined]);
-  expect([await lists.ask(Op.jobRun, jobOf(0)), await lists.ask(Op.jobRun, jobOf(1))]).toEqual([
-    { isStarted: true },
-    'FEATURE_LEVEL',
-  ]);
-});
-
 /** @returns the number of removed jobs, or the error */
 async function removeAll(lists: Lists, more: Partial<RequestBody<'jobRemoveAll'>> = {}): Promise<unknown> {
   let removed = 0;
@@ -230,14 +217,14 @@ async function removeAll(lists: Lists, more: Partial<RequestBody<'jobRemoveAll'>
   return removed;
 }
 
-function withWorkers(level: number): Lists {
-  const lists = new Lists(level);
+function withWorkers(): Lists {
+  const lists = new Lists();
   lists.run({ type: 'workersSeen', group: 'g' });
   return lists;
 }
 
 test('a removal cancels timers of levels and of the wheel, also after their move, and none of another topic', async () => {
-  const lists = withWorkers(FEATURE_LEVELS.v11);
+  const lists = withWorkers();
   lists.delay(0, { delayMs: 30 * DAY }, 3);
   await lists.trim();
   lists.delay(3, { level: 5 }, 2);
@@ -251,7 +238,7 @@ test('a removal cancels timers of levels and of the wheel, also after their move
 });
 
 test('a removal stores runs, which survive a snapshot, and leaves the jobs that came after its start', async () => {
-  const lists = withWorkers(FEATURE_LEVELS.v11);
+  const lists = withWorkers();
   for (const _ of numbers(17)) lists.broker.sent(lists.session, 'jobs', 0, makeBatch({ count: 1_000, bodyBytes: 1 }));
   const request = { ...JOBS, state: 'waiting', isTrial: false } as const;
   const { removed, next = [] } = await lists.ask(Op.jobRemoveAll, { ...request, after: [] });
@@ -268,13 +255,12 @@ test('a removal stores runs, which survive a snapshot, and leaves the jobs that 
   expect((await lists.ask(Op.jobCount, JOBS)).waiting).toBe(1);
 });
 
-test('a removal is refused below feature level 11, and for a stream', async () => {
-  expect(await removeAll(withWorkers(FEATURE_LEVELS.v10))).toBe('FEATURE_LEVEL');
-  expect(await removeAll(new Lists(FEATURE_LEVELS.v11))).toBe('GROUP_MODE_CONFLICT');
+test('a removal is refused for a stream', async () => {
+  expect(await removeAll(new Lists())).toBe('GROUP_MODE_CONFLICT');
 });
 
 test('finished jobs are listed newest first, without those that retry or wait, and a job has only its own failures', async () => {
-  const lists = new Lists(FEATURE_LEVELS.v11);
+  const lists = new Lists();
   lists.broker.sent(lists.session, 'jobs', 0, makeBatch({ idHigh, idLow: 0, count: 6 }));
   for (const reason of ['first', 'second']) await lists.fail(reason);
   const { checkpoint } = await lists.pop({ maxMessages: 3 });

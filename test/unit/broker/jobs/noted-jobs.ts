@@ -1,4 +1,3 @@
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { formatMessageId } from '../../../../src/protocol/message-id.ts';
 import type { NoteKind } from '../../../../src/protocol/operations/notes.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
@@ -12,8 +11,8 @@ export const idOf = (low: number) => formatMessageId({ high: idHigh, low });
 
 /** A broker with jobs that keep their results. */
 export class Notes extends SmallDisks {
-  constructor(formedAt: number = FEATURE_LEVELS.v11) {
-    super({ formedAt });
+  constructor() {
+    super();
     this.place('g', 0);
   }
 

@@ -1,54 +1,9 @@
 import { expect, test } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { noteHash } from '../../../../src/protocol/note-hash.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { keyHash } from '../../../../src/protocol/record-batch-encoder.ts';
 import { idOf, JOBS, Notes } from './noted-jobs.ts';
-
-const BOUNDS = { maxMessages: 1, maxBytes: 1 << 20, waitMs: 10_000, maxAttempts: 9, invisibleMs: 10_000 };
-const pop = { ...JOBS, ...BOUNDS, queueId: -1, from: 'first', ordered: false, tagHashes: [] } as const;
-
-test.each([
-  ['an older worker', FEATURE_LEVELS.v12, {}, 'GROUP_MODE_CONFLICT'],
-  ['a gateway', FEATURE_LEVELS.v11, { relaysNotes: true }, 'GROUP_MODE_CONFLICT'],
-  ['a gateway', FEATURE_LEVELS.v12, { relaysNotes: true }, {}],
-])('a request for a mark does not stop %s at level %i', async (_, level, fields, answer) => {
-  const notes = new Notes(level);
-  await notes.pop({ ...fields, waitMs: 0 });
-  expect(await notes.ask(Op.jobQueueMark, JOBS)).toEqual(answer);
-  notes.add(0);
-  expect((await notes.pop(fields)).count).toBe(1);
-});
-
-test.each([FEATURE_LEVELS.v11, FEATURE_LEVELS.v12])(
-  'an older worker beside a current one prevents no mark at level %i',
-  async (level) => {
-    const notes = new Notes(level);
-    await notes.pop({ waitMs: 0, consumer: { kind: 'push', id: 'older' } });
-    await notes.pop({ waitMs: 0, knowsNotes: true });
-    expect(await notes.ask(Op.jobQueueMark, JOBS)).toEqual({});
-    notes.add(0);
-    expect(await notes.ask(Op.pop, pop)).toBe('GROUP_MODE_CONFLICT');
-    expect((await notes.pop({ knowsNotes: true })).count).toBe(1);
-  },
-);
-
-test('a mark refuses the pops of an older worker that come after its proposal, but not those of another group', async () => {
-  const notes = new Notes();
-  const marked = notes.ask(Op.jobQueueMark, JOBS);
-  const parked = notes.broker.request(notes.session, Op.pop, pop);
-  expect(await marked).toEqual({});
-  notes.add(0);
-  await notes.settle();
-  expect([notes.session.answers.get(parked), await notes.ask(Op.pop, pop)]).toEqual([
-    'GROUP_MODE_CONFLICT',
-    'GROUP_MODE_CONFLICT',
-  ]);
-  expect((await notes.pop({ group: 'other' })).count).toBe(1);
-  expect((await notes.pop({ knowsNotes: true })).count).toBe(1);
-  notes.expectSameElsewhere();
-});
 
 test('a topic has a limited number of marks, and each ends with its group', async () => {
   const notes = new Notes();
@@ -57,15 +12,6 @@ test('a topic has a limited number of marks, and each ends with its group', asyn
   expect(await notes.ask(Op.jobQueueMark, { ...JOBS, group: 'more' })).toBe('TOO_MANY');
   notes.run({ type: 'groupDelete', group: 'g', deadLetters: true });
   expect(await notes.ask(Op.jobQueueMark, { ...JOBS, group: 'more' })).toEqual({});
-});
-
-test('below feature level 11, marks and notes are refused', async () => {
-  const notes = new Notes(FEATURE_LEVELS.v10);
-  notes.add(0);
-  const note = { ...(await notes.take()), id: idOf(0), json: '1' };
-  expect(await notes.ask(Op.jobQueueMark, JOBS)).toBe('FEATURE_LEVEL');
-  for (const kind of ['progress', 'result'] as const)
-    expect(await notes.ask(Op.popNotes, { ...JOBS, kind, notes: [note] })).toBe('FEATURE_LEVEL');
 });
 
 test('the answer ends at the first unfinished job', async () => {

@@ -1,12 +1,10 @@
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import type { QueueState } from '../../../../src/broker/topics/state/topics.ts';
 import type { QueueBegin } from '../../../../src/protocol/operations/jobs.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { SmallDisks } from '../retention/backlog/small-disks.ts';
 
-const newest = (): SmallDisks => new SmallDisks({ formedAt: FEATURE_LEVELS.v10 });
 const queueOf = (group: string, begin: QueueBegin = 'alone') => ({ topic: 'jobs', group, begin, isTrial: false });
 
 describe('a registered queue', () => {
@@ -14,7 +12,7 @@ describe('a registered queue', () => {
     [true, [0, 1, 2]],
     [false, []],
   ])('keeps its jobs for a first worker that comes after the retention: %s', async (isRegistered, left) => {
-    const disks = newest();
+    const disks = new SmallDisks();
     if (isRegistered) await disks.ask(Op.jobQueueRegister, queueOf('g'));
     disks.sendJobs(3);
     disks.fill(4);
@@ -23,7 +21,7 @@ describe('a registered queue', () => {
   });
 
   test('is one of two that are proposed in the same turn', async () => {
-    const disks = newest();
+    const disks = new SmallDisks();
     const ids = ['g', 'h'].map((group) => disks.broker.request(disks.session, Op.jobQueueRegister, queueOf(group)));
     await disks.settle();
     expect(ids.map((id) => disks.session.answers.get(id))).toEqual([
@@ -33,7 +31,7 @@ describe('a registered queue', () => {
   });
 
   test('costs no entry when it is registered again, and survives a snapshot with its beginning', async () => {
-    const disks = newest();
+    const disks = new SmallDisks();
     disks.sendJobs(3);
     await disks.ask(Op.jobQueueRegister, queueOf('g', 'last'));
     disks.state.restore(disks.state.snapshot());
@@ -45,10 +43,6 @@ describe('a registered queue', () => {
     ]).toEqual([appliedIndex, 3]);
     disks.expectSameElsewhere();
   });
-
-  test('needs feature level 10', async () => {
-    expect(await new SmallDisks().ask(Op.jobQueueRegister, queueOf('g'))).toBe('FEATURE_LEVEL');
-  });
 });
 
 test('a beginning makes room for another once retention has deleted the messages before it', async () => {
@@ -56,7 +50,7 @@ test('a beginning makes room for another once retention has deleted the messages
   const { maxGroupBeginnings } = limits;
   onTestFinished(() => void Object.assign(limits, { maxGroupBeginnings }));
   limits.maxGroupBeginnings = 1;
-  const disks = newest();
+  const disks = new SmallDisks();
   const beginningOf = async (group: string): Promise<number> => {
     disks.sendJobs(1);
     await disks.ask(Op.jobQueueRegister, queueOf(group, 'last'));
@@ -70,7 +64,7 @@ test('a beginning makes room for another once retention has deleted the messages
 });
 
 test('a topic without a group is named, in time as expiring, until it has one or may drop', async () => {
-  const disks = newest();
+  const disks = new SmallDisks();
   const unreadAfter = async (days: number): Promise<unknown> => {
     await disks.check(days);
     return (await disks.ask(Op.diagnose, {})).unread;

@@ -1,6 +1,5 @@
 import { expect, test, vi } from 'vitest';
 import { PendingCommands } from '../../../../src/broker/proposals/pending-commands.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { Perm } from '../../../../src/protocol/perm.ts';
 import { BatchFlag } from '../../../../src/protocol/record-batch.ts';
@@ -13,10 +12,6 @@ const RECORD = { topic: 'q', topicId: 7, perm: 6, messageType: 'normal', replica
 const PACK = { to: 'broker-b', above: 0, cursor: { list: 0, unit: 0 } };
 
 class Group extends SmallDisks {
-  constructor() {
-    super({ formedAt: NEWEST_FEATURE_LEVEL });
-  }
-
   /** Stores a batch of three jobs for 30 days in the topic `q`, and closes that. */
   async leave(): Promise<this> {
     const own = { brokerName: 'broker-a', queues: 1 };

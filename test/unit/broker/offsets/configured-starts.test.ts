@@ -1,16 +1,9 @@
 import { expect, test } from 'vitest';
-import { readU32 } from '../../../../src/base/bytes.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
-import { encodeCommand } from '../../../../src/broker/state/commands.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
-import { EntryType } from '../../../../src/replica/types.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
 
 test('members that name their queues begin each of them where they ask', async () => {
   const broker = BrokerHarness.ready({ T: 4 });
-  const raise = encodeCommand({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v3 });
-  broker.replica.propose(EntryType.command, 0, 0, readU32(raise, 0), raise);
-  broker.replica.settle();
   const session = broker.session();
   for (let queueId = 0; queueId < 4; queueId++) broker.sent(session, 'T', queueId, makeBatch({ count: 10 }));
   for (const queueId of [0, 1]) {

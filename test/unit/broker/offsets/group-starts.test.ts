@@ -1,11 +1,7 @@
 import { describe, expect, test } from 'vitest';
-import { readU32 } from '../../../../src/base/bytes.ts';
 import { YOUNG_QUEUE_BYTES } from '../../../../src/broker/offsets/group-starts.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
-import { encodeCommand } from '../../../../src/broker/state/commands.ts';
 import type { Assignment, GroupJoinRequest } from '../../../../src/protocol/operations/groups.ts';
 import { Op, type ResponseBody } from '../../../../src/protocol/operations.ts';
-import { EntryType } from '../../../../src/replica/types.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
 import type { FakeSession } from '../../../tools/support/fake-session.ts';
 import type { MemoryQueue } from '../../../tools/support/fake-stores.ts';
@@ -16,15 +12,6 @@ type From = 'young' | 'first' | 'last';
 function start(): BrokerHarness {
   const broker = BrokerHarness.ready({ T: 2 });
   for (const queueId of [0, 1]) broker.sent(broker.session(), 'T', queueId, makeBatch({ count: 5 }));
-  return broker;
-}
-
-/** The same, after the broker group's upgrade to this release. */
-function upgraded(): BrokerHarness {
-  const broker = start();
-  const raise = encodeCommand({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v7 });
-  broker.replica.propose(EntryType.command, 0, 0, readU32(raise, 0), raise);
-  broker.replica.settle();
   return broker;
 }
 
@@ -126,7 +113,7 @@ describe('where a new group begins', () => {
 
     test('a new group begins in the others where it asks', async () => {
       for (const restarted of [false, true]) {
-        const broker = upgraded();
+        const broker = start();
         reset(broker, 0, 2);
         if (restarted) broker.machine.restore(broker.machine.snapshot());
         expect(offsetsOf(await join(broker, 'm', 'last'))).toEqual([2, 5]);
@@ -134,7 +121,7 @@ describe('where a new group begins', () => {
     });
 
     test('a group that has begun, even if it committed nothing since, gets all messages of queues that are added', async () => {
-      const broker = upgraded();
+      const broker = start();
       for (const queueId of [0, 1]) reset(broker, queueId, 5);
       await join(broker, 'm', 'last');
       leave(broker);
@@ -143,7 +130,7 @@ describe('where a new group begins', () => {
     });
 
     test('a stopped group gets all messages of the other queues that were added meanwhile', async () => {
-      const broker = upgraded();
+      const broker = start();
       await join(broker, 'm', 'last');
       leave(broker);
       addQueue(broker, 3);
@@ -153,7 +140,7 @@ describe('where a new group begins', () => {
     });
 
     test('a topic that was created again is a new one', async () => {
-      const broker = upgraded();
+      const broker = start();
       reset(broker, 0, 5);
       broker.ask(broker.session(), Op.topicDelete, { topic: 'T' });
       broker.ask(broker.session(), Op.topicCreate, {

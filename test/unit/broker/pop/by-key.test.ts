@@ -1,8 +1,9 @@
-import { describe, expect, test } from 'vitest';
+import { StateLimits } from '../../../../src/broker/limits.ts';
+import { describe, expect, onTestFinished, test } from 'vitest';
 import { readU32 } from '../../../../src/base/bytes.ts';
 import { PopQueue } from '../../../../src/broker/pop/state/pop-queue.ts';
-import { ROOM_BELOW_V10, WaitingRoom } from '../../../../src/broker/pop/state/waiting-room.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
+import { WaitingRoom } from '../../../../src/broker/pop/state/waiting-room.ts';
+import { FEATURE_LEVELS, NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import { encodeCommand } from '../../../../src/broker/state/commands.ts';
 import { ReceivedBatch } from '../../../../src/client/message.ts';
 import {
@@ -57,8 +58,8 @@ class KeyBroker extends PopBroker {
   }
 }
 
-function brokerWith(keys: Iterable<string>, level?: number): KeyBroker {
-  const broker = new KeyBroker(1, level);
+function brokerWith(keys: Iterable<string>): KeyBroker {
+  const broker = new KeyBroker();
   broker.store(keys);
   return broker;
 }
@@ -206,13 +207,17 @@ test('messages that the filter rejects keep their place, and are not sent', asyn
 
 describe('limits', () => {
   test('a blocked key holds up its queue when no more messages may wait, and the description says so', async () => {
-    const broker = brokerWith('a'.repeat(ROOM_BELOW_V10.inQueue / 2), FEATURE_LEVELS.v9);
-    broker.store(`${'a'.repeat(ROOM_BELOW_V10.inQueue / 2)}bac`);
+    const before = { ...StateLimits };
+    Object.assign(StateLimits, { maxPopWaiting: 1_000 });
+    onTestFinished(() => void Object.assign(StateLimits, before));
+    const room = new WaitingRoom(() => NEWEST_FEATURE_LEVEL).messagesFor(undefined);
+    const broker = brokerWith('a'.repeat(room / 2));
+    broker.store(`${'a'.repeat(room / 2)}bac`);
     const stuck = broker.change(broker.consumer, await broker.take(), 0, FAILED);
-    expect(await broker.drain()).toEqual([[ROOM_BELOW_V10.inQueue]]);
-    expect(broker.description()?.blocked).toMatchObject({ messages: ROOM_BELOW_V10.inQueue, fullQueues: 1 });
+    expect(await broker.drain()).toEqual([[room]]);
+    expect(broker.description()?.blocked).toMatchObject({ messages: room, fullQueues: 1 });
     broker.done(stuck);
-    expect([await broker.offsets(), await broker.offsets()]).toEqual([[1], [ROOM_BELOW_V10.inQueue + 2]]);
+    expect([await broker.offsets(), await broker.offsets()]).toEqual([[1], [room + 2]]);
   });
 
   test.each([FEATURE_LEVELS.v9, FEATURE_LEVELS.v10])(
@@ -276,12 +281,6 @@ describe('other kinds of pop', () => {
     expect(taken.map(offsetsOf).sort((a, b) => (a[0] ?? -1) - (b[0] ?? -1))).toEqual([[], [0, 1], [4]]);
     for (const popped of taken) broker.done(popped);
     expect(await broker.drain()).toEqual([[2], [3]]);
-  });
-
-  test('below feature level 8, a pop by key gets one message of a queue at a time, and is told so', async () => {
-    const broker = brokerWith('ab', FEATURE_LEVELS.v7);
-    const first = await broker.take();
-    expect([offsetsOf(first), first.byKey, await broker.offsets()]).toEqual([[0], undefined, []]);
   });
 });
 

@@ -7,7 +7,6 @@ import { FAIR_CACHE_MESSAGES } from '../../../../src/broker/pop/consumers/push-c
 import { PopSearch } from '../../../../src/broker/pop/serving/search.ts';
 import { OffsetRuns } from '../../../../src/broker/pop/state/offset-runs.ts';
 import { Reader } from '../../../../src/broker/pull/reader.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { encodeCommand } from '../../../../src/broker/state/commands.ts';
 import type { KeyLimit } from '../../../../src/protocol/operations/group-controls.ts';
 import type { PopReceiptFields, PopRequest, PopResponse } from '../../../../src/protocol/operations/pops.ts';
@@ -746,14 +745,13 @@ describe('requests', () => {
     expect(groups[0]?.limits[0]?.perKey).toEqual({ concurrency: 5, messages: 7, perMs: 1_000 });
   });
 
-  test('a rate below one a minute is refused, and so is fairness below feature level 10', () => {
+  test('a rate below one a minute is refused', () => {
     const answerOf = (broker: FairBroker, perMs: number): unknown =>
       broker.ask(broker.worker, Op.groupFairLimit, {
         group: 'g',
         limit: { ...UNLIMITED, perKey: { concurrency: 0, messages: 1, perMs } },
       });
     expect(JSON.stringify(answerOf(new FairBroker(), 60_001))).toContain('BAD_REQUEST');
-    expect(JSON.stringify(answerOf(new FairBroker(1, FEATURE_LEVELS.v9), 60_000))).toContain('FEATURE_LEVEL');
   });
 });
 

@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import type { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { INVISIBLE_MS, PopBroker } from '../../../tools/support/pop-broker.ts';
@@ -46,17 +45,4 @@ test('a message is in progress until its invisible time ends, and again from its
   expect(inProgress(broker)).toBe(1);
   broker.ask(session, Op.topicDelete, { topic: 'T' });
   expect(inProgress(broker)).toBe(0);
-});
-
-test('below feature level 8, a delivery has no state that a snapshot of that level would lose', async () => {
-  const broker = new PopBroker(1, FEATURE_LEVELS.v7);
-  broker.fill(3);
-  const session = broker.session();
-  const popped = await broker.pop(session);
-  broker.change(session, popped, 0, { state: 'failed' });
-  broker.change(session, popped, 1, { begun: false });
-  const deliveries = [...(broker.machine.pop.queue('g', 1, 0)?.checkpoints.values() ?? [])].map(
-    ({ delivery }) => delivery,
-  );
-  expect(deliveries).toEqual(Array(3).fill({ phase: 0, sinceMs: 0, deaths: 0 }));
 });

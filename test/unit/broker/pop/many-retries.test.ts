@@ -7,8 +7,8 @@ import { offsetsOf, PopBroker } from '../../../tools/support/pop-broker.ts';
 const HOUR_MS = 3_600_000;
 
 /** So many messages of one queue wait for their retry, and ten new ones follow. */
-function withRetries(retries: number, level: number): PopBroker {
-  const broker = new PopBroker(1, level);
+function withRetries(retries: number): PopBroker {
+  const broker = new PopBroker();
   const { machine, replica } = broker;
   const queue = machine.topics.queue(1, 0) as QueueState;
   while (queue.nextOffset < retries + 10) broker.fill(1_000);
@@ -21,7 +21,7 @@ function withRetries(retries: number, level: number): PopBroker {
 }
 
 test('a queue delivers up to the limit of retries, lets those messages fail too, and names the limit', async () => {
-  const broker = withRetries(StateLimits.maxPopRetries - 1, 9);
+  const broker = withRetries(StateLimits.maxPopRetries - 1);
   const worker = broker.session();
   const popped = await broker.pop(worker);
   for (const offset of offsetsOf(popped))
@@ -37,25 +37,17 @@ test('a queue delivers up to the limit of retries, lets those messages fail too,
   expect(await broker.pop(worker)).toMatchObject({ count: 1, attempts: 1 });
 });
 
-test('below feature level 9 retries count for their queue, and the refusal says so', async () => {
-  const broker = withRetries(StateLimits.maxPopCheckpointsPerQueue, 8);
-  const worker = broker.session();
-  expect(await broker.pop(worker)).toBe('TOO_MANY');
-  expect([...worker.details.values()]).toEqual([expect.stringContaining('includes messages that wait for a retry')]);
-});
-
 test.each([
-  [11, 1, 'TOO_MANY'],
-  [12, 1, expect.objectContaining({ count: 8 })],
-  [12, 1.2, 'TOO_MANY'],
+  [1, expect.objectContaining({ count: 8 })],
+  [1.2, 'TOO_MANY'],
 ])(
-  'at feature level %i and %f times the limit on checkpoints, the floor decides for another group',
-  async (level, share, answer) => {
+  'at %f times the limit on checkpoints, the floor decides for another group',
+  async (share, answer) => {
     const limit = vi
       .spyOn(StateLimits as { maxPopCheckpoints: number }, 'maxPopCheckpoints', 'get')
       .mockReturnValue(1_000);
     onTestFinished(() => limit.mockRestore());
-    const broker = withRetries(share * 1_000, level);
+    const broker = withRetries(share * 1_000);
     expect(await broker.pop(broker.session(), { group: 'other' })).toEqual(answer);
   },
 );

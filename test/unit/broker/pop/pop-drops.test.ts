@@ -1,5 +1,4 @@
 import { expect, test, vi } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { encodeCommand } from '../../../../src/broker/state/commands.ts';
 import type { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
 import type { TopicState } from '../../../../src/broker/topics/state/topics.ts';
@@ -46,13 +45,6 @@ test('a repeated deletion leaves the topic that has the name by then, and keeps 
   const { machine } = broker;
   const command = { type: 'topicDelete', name: 'T' } as const;
   const body = encodeCommand({ type: 'once', client: 1, number: 1, open: 1, redo: false, note: [], command });
-  broker.replica.propose(
-    EntryType.command,
-    0,
-    0,
-    0,
-    encodeCommand({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v7 }),
-  );
   broker.replica.propose(EntryType.command, 0, 0, 0, body);
   broker.replica.settle();
   broker.ask(broker.session(), Op.topicCreate, {

@@ -1,5 +1,4 @@
 import { describe, expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { recordOf, type TopicState } from '../../../../src/broker/topics/state/topics.ts';
 import type { PopRequest } from '../../../../src/protocol/operations/pops.ts';
 import { Op, type RequestBody } from '../../../../src/protocol/operations.ts';
@@ -12,8 +11,8 @@ class PriorityBroker extends PopBroker {
   readonly consumer = this.session();
   readonly created: ReturnType<PriorityBroker['put']>;
 
-  constructor(priorities = 3, level?: number) {
-    super(1, level);
+  constructor(priorities = 3) {
+    super();
     this.ask(this.session(), Op.topicDelete, { topic: 'T' });
     this.created = this.put(priorities, { priorities });
   }
@@ -117,10 +116,6 @@ describe('the record of a topic with priorities', () => {
     const broker = new PriorityBroker();
     broker.machine.restore(broker.machine.snapshot());
     expect(broker.record.priorities).toBe(3);
-  });
-
-  test('it needs feature level 8', () => {
-    expect(JSON.stringify(new PriorityBroker(3, FEATURE_LEVELS.v7).created)).toMatch(/FEATURE_LEVEL/);
   });
 
   test('gossip carries them, and the route has them even if a group announces a newer record without', () => {

@@ -1,5 +1,4 @@
 import { describe, expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { dedupProperties } from '../../../../src/protocol/dedup.ts';
 import type { PopRequest, PopResponse } from '../../../../src/protocol/operations/pops.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
@@ -11,8 +10,8 @@ const MANY = { maxQueues: 64 } as const;
 const WAITING = { ...MANY, waitMs: 20_000 } as const;
 
 /** @param counts messages of each queue */
-function brokerWith(counts: readonly number[], level?: number) {
-  const broker = new PopBroker(counts.length, level);
+function brokerWith(counts: readonly number[]) {
+  const broker = new PopBroker(counts.length);
   counts.forEach((count, queueId) => {
     if (count > 0) broker.fill(count, queueId);
   });
@@ -72,10 +71,9 @@ describe('stored messages', () => {
     expect(await brokerWith([1, 1, 1]).pop(wanted)).toEqual(places);
   });
 
-  test('an earlier client, and an earlier feature level, get one queue', async () => {
+  test('a pop without maxQueues gets one queue', async () => {
     const { broker, worker } = brokerWith([1, 1]);
-    const old = brokerWith([1, 1], FEATURE_LEVELS.v9);
-    for (const answer of [await broker.pop(worker), await old.broker.pop(old.worker, MANY)])
+  const answer = await broker.pop(worker);
       expect([placesOf(answer), answer.hasRanges]).toEqual([['0@0'], undefined]);
   });
 

@@ -1,7 +1,6 @@
 import { describe, expect, test, vi } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
 import { UncommittedSequences } from '../../../../src/broker/produce/uncommitted-sequences.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import type { QueueState } from '../../../../src/broker/topics/state/topics.ts';
 import { compressor } from '../../../../src/protocol/body-codecs.ts';
 import { ERRORS } from '../../../../src/protocol/errors.ts';
@@ -21,17 +20,12 @@ describe('sends', () => {
     expect(session.answers.get(id)).toEqual([0, 0, broker.replica.logTimeMs()]);
   });
 
-  test('compressed bodies are taken from feature level 3 on, and hello says so; before, the code says why not', () => {
+  test('compressed bodies are taken, and hello says so; an unknown codec is refused', () => {
     const broker = BrokerHarness.ready();
     const session = broker.session();
     const messages = [{ body: new Uint8Array(5_000), bornTimeMs: 1 }];
     const header = { producerId: 0, producerEpoch: 0, firstSequence: 0, idHigh: new Uint8Array(8), idLow: 0 };
     const batch = encodeBatch(messages, header, 0, 0, 1, undefined, compressor(1)).bytes;
-    expect(broker.broker.greeting).toMatchObject({ maxCodec: 0 });
-    expect(broker.sent(session, 'T', 0, batch)[0]).toBe(ERRORS.FEATURE_LEVEL.number);
-    broker.featureLevel.announcedLevel = () => FEATURE_LEVELS.v3;
-    broker.broker.featureLevelAnnounced();
-    broker.replica.settle();
     expect(broker.broker.greeting).toMatchObject({ maxCodec: 1 });
     expect(broker.sent(session, 'T', 0, batch)).toEqual([0, 0]);
     const later = batch.slice();

@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest';
 import { MAX_REFERENCES } from '../../../../src/broker/references/state/delivery.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { ERRORS } from '../../../../src/protocol/errors.ts';
 import type { PopResponse } from '../../../../src/protocol/operations/pops.ts';
 import { MAX_OUTCOMES } from '../../../../src/protocol/operations/transactions.ts';
@@ -10,8 +9,6 @@ import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import { GROUP, TransactionBroker } from '../../../tools/support/transaction-broker.ts';
 
 const MESSAGES = 10;
-const { v6, v7 } = FEATURE_LEVELS;
-const brokerAt = (level: number): TransactionBroker => new TransactionBroker({}, {}, undefined, level);
 
 /** Pops messages of topic T. @returns requests that acknowledge one each, and a function that sends one */
 function popped({ harness, session }: TransactionBroker) {
@@ -37,7 +34,7 @@ function popped({ harness, session }: TransactionBroker) {
 }
 
 test('acknowledgements of many clients share an entry while others are in flight, and each has its own answer', () => {
-  const broker = brokerAt(v7);
+  const broker = new TransactionBroker();
   const { harness, session } = broker;
   const { ack } = popped(broker);
   const keyOf = (number: number): RequestKey => ({ client: 7, number, open: 1 });
@@ -55,7 +52,7 @@ test('acknowledgements of many clients share an entry while others are in flight
 });
 
 test('outcomes of transactions share an entry: each message gets its own place', () => {
-  const broker = brokerAt(v7);
+  const broker = new TransactionBroker();
   const { harness, session } = broker;
   const halves = Array.from({ length: MESSAGES }, (_, i) => broker.half({ idLow: i + 1 }, 'T', i % 2));
   const entries = harness.replica.positions.length;
@@ -77,7 +74,7 @@ test('outcomes of transactions share an entry: each message gets its own place',
 });
 
 test('lists of outcomes share entries, none of which gets more references than it can hold', () => {
-  const broker = brokerAt(v7);
+  const broker = new TransactionBroker();
   const { harness, session } = broker;
   // The first three lists get entries of their own. The others have more references than one entry.
   const halves = Array.from({ length: 5 + MAX_REFERENCES / MAX_OUTCOMES }, () => broker.half());
@@ -100,7 +97,7 @@ test('lists of outcomes share entries, none of which gets more references than i
 
 test('long lists of outcomes are refused with BUSY before the backlog has its maximum of requests, and acknowledgements are not', () => {
   // The backlog has room for 32 requests, or for two full lists.
-  const broker = new TransactionBroker({ maxPendingCommands: 32 }, {}, undefined, v7);
+  const broker = new TransactionBroker({ maxPendingCommands: 32 });
   const { harness, session } = broker;
   const { ack } = popped(broker);
   const outcomes = Array(MAX_OUTCOMES).fill({ ...broker.half(), commit: true });
@@ -117,28 +114,14 @@ test('long lists of outcomes are refused with BUSY before the backlog has its ma
   }
 });
 
-test.each([
-  [v6, {}, 'FEATURE_LEVEL'],
-  [v7, { acceptsLists: true }, [0]],
-])(
-  'at feature level %i, the answer to a heartbeat says whether lists of outcomes are accepted',
-  (level, heard, answer) => {
-    const broker = brokerAt(level);
-    expect(broker.heartbeat(broker.session)).toEqual(heard);
-    expect(broker.endAll([{ ...broker.half(), commit: true }])).toEqual(answer);
-  },
-);
-
-test('replicas of the first release get an entry for each request', () => {
-  const broker = brokerAt(v6);
-  const { ack } = popped(broker);
-  const entries = broker.harness.replica.positions.length;
-  for (let i = 0; i < MESSAGES; i++) ack(i);
-  expect(broker.harness.replica.positions.length - entries).toBe(MESSAGES);
+test('the answer to a heartbeat says that lists of outcomes are accepted', () => {
+  const broker = new TransactionBroker();
+  expect(broker.heartbeat(broker.session)).toEqual({ acceptsLists: true });
+  expect(broker.endAll([{ ...broker.half(), commit: true }])).toEqual([0]);
 });
 
 test('when the leader changes, requests that wait for an entry were not executed, and the others have an unknown outcome', () => {
-  const broker = brokerAt(v7);
+  const broker = new TransactionBroker();
   const { harness, session } = broker;
   const { ack } = popped(broker);
   const ids = Array.from({ length: 5 }, (_, i) => ack(i));

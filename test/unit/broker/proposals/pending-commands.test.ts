@@ -3,7 +3,6 @@ import type { BrokerContext } from '../../../../src/broker/context.ts';
 import { PendingCommands } from '../../../../src/broker/proposals/pending-commands.ts';
 import type { DeliveryReference } from '../../../../src/broker/references/state/delivery.ts';
 import { TRIM_COMMANDS } from '../../../../src/broker/retention/state/commands.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import type { PlainCommand } from '../../../../src/broker/state/commands.ts';
 import { SEGMENT, SmallDisks } from '../retention/backlog/small-disks.ts';
 
@@ -17,7 +16,7 @@ const FIELDS = {
 
 /** Proposes commands, and applies none. */
 function propose(...types: string[]): { commands: PendingCommands; errors: unknown[] } {
-  const { state, broker } = new SmallDisks({ formedAt: FEATURE_LEVELS.v12 });
+  const { state, broker } = new SmallDisks();
   const context = {
     state,
     replica: broker.replica,

@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { BLOCK_BYTES } from '../../../../src/log/layout.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { BatchFlag } from '../../../../src/protocol/record-batch.ts';
@@ -29,7 +28,7 @@ async function deliverAll(disks: SmallDisks): Promise<void> {
 }
 
 test('a leader that lacks the start of its log gives up what was there, counts it, and serves the rest', async () => {
-  const disks = new SmallDisks({ formedAt: FEATURE_LEVELS.v11 });
+  const disks = new SmallDisks();
   const { state, broker } = disks;
   disks.place('g', 0);
   disks.sendJobs(2);
@@ -57,7 +56,7 @@ test('a leader that lacks the start of its log gives up what was there, counts i
 });
 
 test('a waiting retry whose message was in the lost part does not hold up the timers behind it', async () => {
-  const disks = new SmallDisks({ formedAt: FEATURE_LEVELS.v11 });
+  const disks = new SmallDisks();
   disks.sendJobs(1);
   disks.fill(2);
   const messages = [{ offset: 0, attempts: 1, delayLevel: 0, delayMs: DAY / 2 }];
@@ -73,15 +72,12 @@ test('a waiting retry whose message was in the lost part does not hold up the ti
   expect(disks.state.hasPendingBefore(disks.state.endPosition)).toBe(false);
 });
 
-test.each([
-  [FEATURE_LEVELS.v11, []],
-  [FEATURE_LEVELS.v12, ['%RETENTION% jobs 2 disk']],
-])('at feature level %i, the lost part of an extended retention makes the drops %j', async (formedAt, drops) => {
-  const disks = new SmallDisks({ formedAt });
+test('the lost part of an extended retention counts as a drop', async () => {
+  const disks = new SmallDisks();
   disks.run({ type: 'retentionSet', name: 'jobs', retentionMs: 30 * DAY, maxBytes: SEGMENT });
   disks.sendJobs(2);
   disks.fill(2);
   loseFirstSegment(disks);
   await disks.check();
-  expect([disks.deletedSegments, disks.drops]).toEqual([1, drops]);
+  expect([disks.deletedSegments, disks.drops]).toEqual([1, ['%RETENTION% jobs 2 disk']]);
 });

@@ -2,7 +2,6 @@ import { describe, expect, test } from 'vitest';
 import { readU32 } from '../../../../src/base/bytes.ts';
 import type { DiskWatermark } from '../../../../src/broker/retention/disk-guard.ts';
 import { placeBeyond } from '../../../../src/broker/retention/plan.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { type Command, encodeCommand } from '../../../../src/broker/state/commands.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { EntryType } from '../../../../src/replica/types.ts';
@@ -102,10 +101,6 @@ describe('retention', () => {
       return broker.machine.startPosition() / SEGMENT;
     };
     other.freeBytes = 150_001;
-    // A group of an earlier release knows no thresholds.
-    expect(await check()).toBe(0);
-    command(broker, { type: 'featureLevelRaise', level: FEATURE_LEVELS.v7 });
-    expect(broker.machine.setting('diskThresholds')).toBe(1);
     expect(await check()).toBe(0);
     const commit = (queueId: number, offset: number): void => {
       broker.request(session, Op.offsetCommit, {
@@ -218,8 +213,7 @@ describe('retention', () => {
     const { replica, machine, clock } = broker;
     const configured = (): unknown[] => [machine.setting('retentionMs'), machine.timers.levels.delaysMs.length];
     replica.lead(1);
-    const raise = encodeCommand({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v3 });
-    replica.propose(EntryType.command, 0, 0, readU32(raise, 0), raise);
+    replica.commit();
     replica.refusal = 'diskFull';
     replica.commit();
     clock.advance(5_000);

@@ -1,4 +1,3 @@
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import { queueKey } from '../../../../src/broker/topics/state/topics.ts';
 import type { SendBackRequest, SentBackMessage } from '../../../../src/protocol/operations/retries.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
@@ -18,8 +17,8 @@ type Delay = Partial<Pick<SentBackMessage, 'delayLevel' | 'delayMs'>>;
 
 /** The group `g`, whose member sends its messages back. */
 export class FailingStream extends SmallDisks {
-  constructor(formedAt = NEWEST_FEATURE_LEVEL) {
-    super({ formedAt, segments: 100 });
+  constructor() {
+    super({ segments: 100 });
   }
 
   /** Joins, and stores a batch with a message for each delay. @returns the request that sends them back */

@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import type { Assignment } from '../../../../src/protocol/operations/groups.ts';
 import { Op, type ResponseBody } from '../../../../src/protocol/operations.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
@@ -9,8 +8,8 @@ import { DAY, FilledLog } from '../filled-log.ts';
 class LetterLog extends FilledLog {
   #letters = 0;
 
-  constructor(level: number) {
-    super(level);
+  constructor() {
+    super();
     this.command({ type: 'retentionSet', name: '%DLQ%*', retentionMs: 20 * DAY, maxBytes: 100_000 });
   }
 
@@ -41,13 +40,12 @@ class LetterLog extends FilledLog {
   }
 }
 
-test('a reason lasts as long as its letter, through several relocations and a raise of the level', async () => {
-  const log = new LetterLog(FEATURE_LEVELS.v10);
-  await log.bury('old');
-  log.command({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v11 });
+test('a reason lasts as long as its letter, through several relocations', async () => {
+  const log = new LetterLog();
+  await log.bury('first');
   for (const reason of ['down', undefined, 'größer', 'down']) await log.bury(reason);
-  const all = ['0 a@1 old', '1 a@1 down', '3 a@1 größer', '4 a@1 down'];
-  expect([await log.reasons(), log.inTable]).toEqual([all, [0]]);
+  const all = ['0 a@1 first', '1 a@1 down', '3 a@1 größer', '4 a@1 down'];
+  expect([await log.reasons(), log.inTable]).toEqual([all, []]);
   await log.fill(15);
   expect(log.broker.machine.topics.named('%DLQ%g')?.queues[0]).toMatchObject({ minOffset: 0, logMinOffset: 5 });
   expect(await log.reasons()).toEqual(all);
@@ -57,7 +55,7 @@ test('a reason lasts as long as its letter, through several relocations and a ra
 });
 
 test('the answer says which of the letters are deleted', async () => {
-  const log = new LetterLog(FEATURE_LEVELS.v11);
+  const log = new LetterLog();
   expect(await log.marks()).toEqual({ marks: [], deletedBefore: 9 });
   await log.bury('down');
   expect(await log.marks()).not.toHaveProperty('deletedBefore');
@@ -66,7 +64,7 @@ test('the answer says which of the letters are deleted', async () => {
 });
 
 test('a damaged reason is not served', async () => {
-  const log = new LetterLog(FEATURE_LEVELS.v11);
+  const log = new LetterLog();
   await log.bury('the card was declined');
   const bytes = log.broker.replica.log;
   bytes[Buffer.from(bytes).lastIndexOf('declined')] = 0;

@@ -1,10 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { readU32 } from '../../../../src/base/bytes.ts';
 import { StateLimits } from '../../../../src/broker/limits.ts';
 import { DeadLetterReasons } from '../../../../src/broker/retries/state/dead-letter-reasons.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
-import { encodeCommand } from '../../../../src/broker/state/commands.ts';
 import { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
 import { queueKey } from '../../../../src/broker/topics/state/topics.ts';
 import { ERRORS } from '../../../../src/protocol/errors.ts';
@@ -12,7 +9,6 @@ import type { Assignment } from '../../../../src/protocol/operations/groups.ts';
 import type { PullResponse } from '../../../../src/protocol/operations/pull.ts';
 import type { SendBackRequest, SentBackMessage } from '../../../../src/protocol/operations/retries.ts';
 import { Op, type ResponseBody } from '../../../../src/protocol/operations.ts';
-import { EntryType } from '../../../../src/replica/types.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
 import type { FakeSession } from '../../../tools/support/fake-session.ts';
 import { MemoryIds, MemoryQueues } from '../../../tools/support/fake-stores.ts';
@@ -22,13 +18,8 @@ import { pulledIds } from '../../../tools/support/pulled-ids.ts';
 const RETRY = '%RETRY%g';
 const DLQ = '%DLQ%g';
 
-function start(level: number = FEATURE_LEVELS.v3): BrokerHarness {
+function start(): BrokerHarness {
   const broker = BrokerHarness.ready({ T: 2, U: 1 });
-  if (level > 1) {
-    const body = encodeCommand({ type: 'featureLevelRaise', level });
-    broker.replica.propose(EntryType.command, 0, 0, readU32(body, 0), body);
-    broker.replica.settle();
-  }
   const session = broker.session();
   // A batch of three: the second queue's messages are single ones.
   broker.sent(session, 'T', 0, makeBatch({ count: 3, idLow: 100, tags: ['a', 'b', undefined] }));
@@ -114,11 +105,10 @@ describe('send-back', () => {
   });
 
   test.each([
-    ['is done already', FEATURE_LEVELS.v10, false, [0], 0],
-    ['is taken if it may be late', FEATURE_LEVELS.v10, true, [0], 1],
-    ['is refused if it may be late, but the feature level would drop it', FEATURE_LEVELS.v9, true, 'FEATURE_LEVEL', 0],
-  ])('a message below the committed offset %s', async (_, level, mayBeLate, answer, retries) => {
-    const broker = start(level);
+    ['is done already', false, [0], 0],
+    ['is taken if it may be late', true, [0], 1],
+  ])('a message below the committed offset %s', async (_, mayBeLate, answer, retries) => {
+    const broker = start();
     const session = broker.session();
     const epoch = epochOf(join(broker, session), 'T', 0);
     broker.request(session, Op.offsetCommit, {
@@ -220,13 +210,6 @@ describe('send-back', () => {
     expect(references(broker, DLQ)).toHaveLength(1);
   });
 
-  test('below feature level 3 it is refused, with a code that says so', async () => {
-    const broker = start(FEATURE_LEVELS.v2);
-    const session = broker.session();
-    const epoch = epochOf(join(broker, session), 'T', 0);
-    expect(await sendBack(broker, session, { epoch, messages: [failed(0)] })).toBe('FEATURE_LEVEL');
-  });
-
   test('messages that were sent back together take two reads from the files, and one more when they fail again', async () => {
     const broker = start();
     const session = broker.session();
@@ -280,8 +263,6 @@ describe('send-back', () => {
 
   test('what may be sent back above the committed offset is bounded: TOO_MANY, until commits follow', async () => {
     const broker = BrokerHarness.ready({ T: 1 });
-    const body = encodeCommand({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v3 });
-    broker.replica.propose(EntryType.command, 0, 0, readU32(body, 0), body);
     const session = broker.session();
     for (let sent = 0; sent < 9; sent++) broker.sent(session, 'T', 0, makeBatch({ count: 1_024, bodyBytes: 1 }));
     const epoch = epochOf(join(broker, session), 'T', 0);
@@ -323,14 +304,10 @@ describe('the retry queue', () => {
   });
 
   test('a member that joined before the level was raised is asked to join again', () => {
-    const broker = start(FEATURE_LEVELS.v2);
+    const broker = start();
     const session = broker.session();
-    join(broker, session);
+    join(broker, session, 'a@1', false);
     const beat = { group: 'g', member: 'a@1', epoch: 0, retries: true };
-    expect(broker.ask(session, Op.groupHeartbeat, beat)).toHaveProperty('assignment');
-    const body = encodeCommand({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v3 });
-    broker.replica.propose(EntryType.command, 0, 0, readU32(body, 0), body);
-    broker.replica.settle();
     expect(broker.ask(session, Op.groupHeartbeat, beat)).toBe('UNKNOWN_MEMBER');
     const again = join(broker, session);
     expect(broker.ask(session, Op.groupHeartbeat, beat)).toHaveProperty('assignment');
@@ -461,8 +438,8 @@ describe('why a dead letter died', () => {
   const dead = { delayLevel: -1 };
   const reasonsOf = async (broker: BrokerHarness): Promise<unknown> => (await marksOf(broker, 9)).reasons;
 
-  test("is kept with its member from feature level 7 on, over a saved state, until the group's dead letters are deleted", async () => {
-    const broker = start(FEATURE_LEVELS.v7);
+  test("is kept with its member", async () => {
+    const broker = start();
     const session = broker.session();
     const epoch = epochOf(join(broker, session), 'T', 1);
     const reason = 'TypeError: total is undefined';
@@ -472,21 +449,17 @@ describe('why a dead letter died', () => {
     expect(await sendBack(broker, session, { epoch, queueId: 1, messages: [failed(1, dead)] })).toEqual([0]);
     expect(await sendBack(broker, session, { epoch, queueId: 1, messages: [failed(2, dead)], reason })).toEqual([0]);
     expect(await reasonsOf(broker)).toEqual([{ offset: 1, member: 'a@1', reason }]);
-    const { deadLetterReasons } = broker.machine;
+  });
+
+  test("of a log before feature level 11 lies in a table, until the group's dead letters are deleted", () => {
+    const deadLetterReasons = new DeadLetterReasons();
+    deadLetterReasons.note('g', 1, 'a@1', 'down');
+    expect(deadLetterReasons.of('g', 0, 9)).toEqual([{ offset: 1, member: 'a@1', reason: 'down' }]);
     const restored = new DeadLetterReasons();
     restored.unpack(packedForm(deadLetterReasons));
     expect(restored.of('g', 0, 9)).toEqual(deadLetterReasons.of('g', 0, 9));
     restored.topicDropped({ name: DLQ });
     expect(restored.of('g', 0, 9)).toEqual([]);
-  });
-
-  test('is left out below that level: an older replica must read the log', async () => {
-    const broker = start(FEATURE_LEVELS.v6);
-    const session = broker.session();
-    const epoch = epochOf(join(broker, session), 'T', 0);
-    expect(await sendBack(broker, session, { epoch, messages: [failed(0, dead)], reason: 'Error: x' })).toEqual([0]);
-    expect(references(broker, DLQ)).toHaveLength(1);
-    expect(await reasonsOf(broker)).toBeUndefined();
   });
 
   test('takes bounded memory: the oldest reason is forgotten', () => {

@@ -1,6 +1,5 @@
 import { describe, expect, test, vi } from 'vitest';
 import { joinCommand } from '../../../../src/broker/groups/group-join.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { BLOCK_BYTES } from '../../../../src/log/layout.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { delayed } from '../delay/timer-harness.ts';
@@ -45,10 +44,10 @@ describe('the waiting retries of a stream', () => {
     expect(await stream.retrying()).toBeUndefined();
   });
 
-  test.each([9, 11, 12])(
-    'that began at level %i keep their count through trims, restarts and the upgrade',
-    async (level) => {
-      const stream = new FailingStream(level);
+  test(
+    'keep their count through trims and restarts',
+    async () => {
+      const stream = new FailingStream();
       stream.run({ type: 'delayLevelsSet', delaysMs: [1_000, 5_000, 10_000, 20 * DAY] });
       await stream.fail([...SOON, { delayLevel: 4 }, { delayLevel: 4 }, { delayMs: 20 * DAY }, { delayMs: 20 * DAY }]);
       await stream.pass(10_000);
@@ -58,7 +57,6 @@ describe('the waiting retries of a stream', () => {
       expect(await stream.retrying('jobs')).toBe(4);
 
       await stream.restart();
-      stream.run({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v12 });
       expect(await stream.retrying('jobs')).toBe(4);
       await stream.pass(13 * DAY);
       expect(await stream.retrying()).toBeUndefined();
@@ -121,8 +119,8 @@ describe('workers', () => {
     await stream.ask(Op.popAck, { group: 'g', topic: 'jobs', receipts: [{ queueId: 0, checkpoint, offset: 0 }] });
   }
 
-  test.each([11, 12])('are refused at level %i while a retry waits or is due', async (level) => {
-    const stream = new FailingStream(level);
+  test('are refused while a retry waits or is due', async () => {
+    const stream = new FailingStream();
     await stream.fail(SOON);
     expect(await stream.pop()).toBe('GROUP_MODE_CONFLICT');
     await stream.pass(10_000);
@@ -137,14 +135,6 @@ describe('workers', () => {
     await stream.fail(SOON);
     expect(await stream.pop()).toBe('GROUP_MODE_CONFLICT');
     stream.expectSameElsewhere();
-  });
-
-  test('that have had jobs beside such retries before the upgrade go on', async () => {
-    const stream = new FailingStream(FEATURE_LEVELS.v11);
-    await finishJob(stream);
-    await stream.fail(SOON);
-    stream.run({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v12 });
-    expect([await stream.pop(), await stream.retrying()]).toMatchObject([{ checkpoint: 0 }, 2]);
   });
 
   test('leave their retries to a stream, which is refused until they are due', async () => {
@@ -189,29 +179,10 @@ describe.each([
   test('goes on if an earlier release has let its group change beside such retries', async () => {
     const stream = new FailingStream();
     await stream.fail(SOON);
-    stream.run(joinCommand(BROADCAST, stream.session, 60_000, stream.state.featureLevel));
+    stream.run(joinCommand(BROADCAST, stream.session, 60_000));
     await stream.ask(Op.groupLeave, { group: 'g', member: 'b' });
     await stream.restart();
 
     expect(await stream.ask(Op.groupJoin, BROADCAST)).toMatchObject({ member: 'b' });
   });
-});
-
-test('a replica that has restarted gives the retry queue to the same member after the upgrade', async () => {
-  const members = ['m', 'n', 'o', 'p', 'q', 'r', 's'];
-  const targetsOf = async (restarts: boolean): Promise<unknown[]> => {
-    const stream = new FailingStream(FEATURE_LEVELS.v11);
-    const target = () =>
-      [...(stream.state.groups.named('g')?.owned.values() ?? [])].find(({ topicId }) => topicId > 2)?.target;
-    await stream.fail(SOON);
-    for (const member of members) await stream.ask(Op.groupJoin, { ...JOIN, member });
-    const before = target();
-    stream.run({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v12 });
-    if (restarts) await stream.restart();
-    await stream.ask(Op.groupJoin, JOIN);
-    return [before, target()];
-  };
-  const [before, after] = await targetsOf(true);
-  expect(after).not.toBe(before);
-  expect(await targetsOf(false)).toEqual([before, after]);
 });

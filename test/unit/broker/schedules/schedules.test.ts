@@ -273,7 +273,6 @@ describe('changes', () => {
     expect(broker.set(timing, { bodyBase64: 'A'.repeat(22_000) })).toBe('MESSAGE_TOO_LARGE');
     expect(broker.ask(broker.operator, Op.scheduleResume, { ...NAMED, name: 'other' })).toBe('SCHEDULE_NOT_FOUND');
     expect(broker.ask(broker.operator, Op.schedulePause, { ...NAMED, topic: 'U' })).toBe('TOPIC_NOT_FOUND');
-    expect(new SchedulingBroker(FEATURE_LEVELS.v7).set(timing)).toBe('FEATURE_LEVEL');
   });
 });
 

@@ -457,12 +457,12 @@ function asked<O extends RequestOp>(
   return answerOf(broker, session, broker.request(session, op, body, undefined, key));
 }
 
-async function ready(level = NEWEST_FEATURE_LEVEL): Promise<BrokerHarness> {
+async function ready(): Promise<BrokerHarness> {
   const broker = new BrokerHarness(
     {},
     undefined,
     {},
-    { featureLevel: { announcedLevel: () => level, autoRaise: true } },
+    { featureLevel: { announcedLevel: () => NEWEST_FEATURE_LEVEL, autoRaise: true } },
   );
   broker.replica.leadReady();
   await settled(broker);
@@ -548,12 +548,4 @@ describe('a request that is asked again after its answer was lost', () => {
       else expect(first.answers.get(one)).toEqual(answer);
     },
   );
-
-  test('below its feature level nothing is remembered, and keys are passed over', async () => {
-    const broker = await ready(6);
-    const session = broker.session();
-    expect(broker.machine.featureLevel).toBe(6);
-    expect(await asked(broker, session, Op.topicDelete, { topic: 'T' }, KEY)).toEqual({});
-    expect(await asked(broker, session, Op.topicDelete, { topic: 'T' }, KEY)).toBe('TOPIC_NOT_FOUND');
-  });
 });

@@ -1,6 +1,5 @@
 import { describe, expect, test } from 'vitest';
 import type { Leadership } from '../../../../src/broker/context.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { heardOf } from '../../../../src/broker/topics/topic-reconciler.ts';
 import { removeLostGroup } from '../../../../src/client/admin/lost-group.ts';
 import { TopicAdmin } from '../../../../src/client/admin/topic-admin.ts';
@@ -88,7 +87,7 @@ class ObservedRoutes extends FakeRoutes {
 }
 
 /** Three broker groups of one replica, and an operator. */
-function cluster(level: number = FEATURE_LEVELS.v6) {
+function cluster() {
   const vine = new Grapevine();
   const down = new Set<string>();
   const groups = new Map(
@@ -100,12 +99,11 @@ function cluster(level: number = FEATURE_LEVELS.v6) {
         appliedTopics,
         down,
       );
-      const featureLevel = { announcedLevel: () => level, autoRaise: true };
       const group = new BrokerHarness(
         {},
         undefined,
         {},
-        { brokerName, clusterTopics: vine.of(brokerName), featureLevel, routing },
+        { brokerName, clusterTopics: vine.of(brokerName), routing },
       );
       group.replica.leadReady();
       group.replica.settle();
@@ -183,7 +181,7 @@ describe('topics over several broker groups', () => {
   });
 
   test('a topic that only a lost group had goes on in an open one, with its id and its definition', async () => {
-    const { topics, port, vine, down, group } = cluster(FEATURE_LEVELS.v11);
+    const { topics, port, vine, down, group } = cluster();
     const { record } = await topics.create('T', { ...wanted, priorities: 2, replication: 3 }, ['c']);
     await topics.create('wide', wanted);
     await topics.create('deleted', wanted, ['c']);
@@ -201,7 +199,7 @@ describe('topics over several broker groups', () => {
   });
 
   test('the type of a topic changes in all groups, also in one that was down, and its messages stay', async () => {
-    const { topics, group, down, vine, pass } = cluster(FEATURE_LEVELS.v8);
+    const { topics, group, down, vine, pass } = cluster();
     await topics.create('T', wanted);
     group('a').sent(group('a').session(), 'T', 0, makeBatch({ count: 4 }));
     const types = (): unknown => ['a', 'b', 'c'].map((name) => group(name).machine.topics.named('T')?.messageType);
@@ -215,21 +213,8 @@ describe('topics over several broker groups', () => {
     expect(group('a').machine.topics.named('T')?.queues[0]?.nextOffset).toBe(4);
   });
 
-  test('below feature level 8 the type stays, as on replicas of earlier releases, and the error says so', async () => {
-    const { topics, group } = cluster(FEATURE_LEVELS.v7);
-    const { record } = await topics.create('T', wanted, ['a']);
-    await expect(topics.update('T', { messageType: 'fifo' })).rejects.toThrow(
-      /FEATURE_LEVEL.*group a .*from feature level 8/,
-    );
-    expect(failed((await topics.put({ ...record, version: 2, messageType: 'fifo' }, [])).groups)).toEqual([
-      'a BAD_REQUEST',
-    ]);
-    expect(group('a').machine.topics.named('T')?.messageType).toBe('normal');
-    expect(failed((await topics.update('T', { queues: 3, messageType: 'normal' })).groups)).toEqual([]);
-  });
-
   test('a reported topic is listed as unordered for a day, while it is normal', async () => {
-    const { topics, port, group } = cluster(FEATURE_LEVELS.v8);
+    const { topics, port, group } = cluster();
     await topics.create('T', wanted, ['a']);
     const report = (): Promise<unknown> => port.askLeader('a', Op.topicUnordered, { topic: 'T' }, 1_000);
     const isListed = async (): Promise<boolean> => (await topics.describe(['T']))[0]?.unordered === true;
@@ -464,7 +449,7 @@ describe('topics over several broker groups', () => {
   });
 
   test('a restored group warns when it takes over the deletion of a topic', async () => {
-    const { topics, group, down, vine, pass } = cluster(FEATURE_LEVELS.v11);
+    const { topics, group, down, vine, pass } = cluster();
     await topics.create('T', wanted);
     group('c').machine.archive.isHeld = true;
     for (const set of [down, vine.cut]) set.add('b').add('c');

@@ -1,6 +1,5 @@
+import { MAX_SEND_DELAY_MS } from '../../../../src/base/delay-table.ts';
 import { describe, expect, test } from 'vitest';
-import { MAX_DELAY_MS } from '../../../../src/base/delay-table.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { ERRORS } from '../../../../src/protocol/errors.ts';
 import type { Deferral } from '../../../../src/protocol/half-delay.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
@@ -14,10 +13,6 @@ const at = (delay: number): Deferral => ({ flag: BatchFlag.deliverAt, delay });
 /** Messages are named by the low half of their id, which is also the last byte of their body. */
 class Group extends FilledLog {
   readonly #transactions = new Map<number, number>();
-
-  constructor(level: number = FEATURE_LEVELS.v8) {
-    super(level);
-  }
 
   /** @returns the error number */
   begin(low: number, deferral: Deferral | null): unknown {
@@ -90,15 +85,14 @@ describe('a half message with a delay', () => {
     expect(group.broker.machine.timers.cancelled.messages).toBe(0);
   });
 
-  test('is refused below feature level 8, and with too long a delay', () => {
-    expect(new Group(FEATURE_LEVELS.v7).begin(1, lasting(1))).toBe(ERRORS.FEATURE_LEVEL.number);
+  test('is refused with too long a delay', () => {
     const group = new Group();
-    expect(group.begin(1, at(group.now + MAX_DELAY_MS + 1))).toBe(ERRORS.BAD_DELAY.number);
+    expect(group.begin(1, at(group.now + MAX_SEND_DELAY_MS + 1))).toBe(ERRORS.BAD_DELAY.number);
     expect(group.broker.machine.transactions.halfMessages.size).toBe(0);
   });
 
   test('of years is found and cancelled after its commit', async () => {
-    const group = new Group(FEATURE_LEVELS.v13);
+    const group = new Group();
     const dueMs = group.now + 3_000 * DAY;
     expect(group.begin(1, at(dueMs))).toBe(0);
     await group.end(1);

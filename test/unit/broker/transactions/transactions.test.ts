@@ -154,16 +154,6 @@ describe('half messages and their outcomes', () => {
     expect(broker.end(two, 'rollback')).toBe(-1);
   });
 
-  test('below feature level 3 nobody may begin one', () => {
-    const broker = new TransactionBroker();
-    const { harness } = broker;
-    harness.replica.follow(9);
-    const state = harness.machine;
-    Object.defineProperty(state, 'featureLevel', { get: () => 2 });
-    harness.replica.leadReady(10);
-    expect(broker.sendHalf().ack[0]).toBe(ERRORS.FEATURE_LEVEL.number);
-  });
-
   test('an outcome is remembered for a day of log time; then a late answer finds nothing and does nothing', () => {
     const broker = new TransactionBroker();
     const half = broker.half();

@@ -1,7 +1,6 @@
 import { describe, expect, test, vi } from 'vitest';
 import { BUCKET_MS } from '../../../../../src/broker/delay/state/timer-wheel.ts';
 import { TimerHeap } from '../../../../../src/broker/delay/timer-heap.ts';
-import { ERRORS } from '../../../../../src/protocol/errors.ts';
 import { WHEEL_TOPIC } from '../../../../../src/protocol/names.ts';
 import { makeBatch } from '../../../../tools/support/fake-broker.ts';
 import { delayed, TimerHarness } from '../../../../unit/broker/delay/timer-harness.ts';
@@ -28,17 +27,6 @@ describe('delivery at any time', () => {
     const timers = new TimerHarness();
     expect(timers.send({ deliverAt: timers.now })).toEqual([0, 0]);
     expect(timers.send({ deliverAt: 1 })).toEqual([0, 1]);
-  });
-
-  test('below feature level 13, 40 days ahead, and not a millisecond more', async () => {
-    const timers = new TimerHarness();
-    expect(timers.send({ deliverAt: timers.now + 40 * DAY })).toEqual([0, -1]);
-    expect(timers.send({ deliverAt: timers.now + 40 * DAY + 1 })).toEqual([ERRORS.BAD_DELAY.number, -1]);
-    expect(timers.send({ delayMs: 40 * DAY + 1 })).toEqual([ERRORS.BAD_DELAY.number, -1]);
-    await timers.pass(40 * DAY - HOUR, 7 * HOUR);
-    expect(timers.delivered()).toBe(0);
-    await timers.pass(HOUR);
-    expect(timers.delivered()).toBe(1);
   });
 
   test('in the order of their times, whatever the order of the sends; those of one time in that of the sends', async () => {

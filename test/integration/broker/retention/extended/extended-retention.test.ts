@@ -1,7 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { RetainedQueue } from '../../../../../src/broker/retention/extended/state/retained-queue.ts';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import type { Assignment } from '../../../../../src/protocol/operations/groups.ts';
 import type { PullResponse } from '../../../../../src/protocol/operations/pull.ts';
 import { Op, type ResponseBody } from '../../../../../src/protocol/operations.ts';
@@ -250,10 +249,8 @@ describe('a topic’s extended retention', () => {
     log.expectTheSameElsewhere();
   });
 
-  test('below the level that every replica can read there is no extended retention', async () => {
-    const log = new ExtendedLog(FEATURE_LEVELS.v4);
-    expect(await log.ask(Op.retentionSet, { name: 'T', retentionMs: DAY, maxBytes: 1 })).toBe('FEATURE_LEVEL');
-    log.command({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v5 });
+  test('an extended retention is set, listed and removed, and a bad one is refused', async () => {
+    const log = new ExtendedLog();
     expect(await log.ask(Op.retentionSet, { name: 'T', retentionMs: DAY, maxBytes: 1 })).toEqual({});
     expect(await log.use()).toEqual([{ name: 'T', retentionMs: DAY, maxBytes: 1, keptBytes: 0, keptMessages: 0 }]);
     expect(await log.ask(Op.retentionRemove, { name: 'T' })).toEqual({});

@@ -32,15 +32,6 @@ function watchBegins({ broker }: FilledLog): () => void {
 }
 
 describe('what is still needed is relocated to the log’s head', () => {
-  test('below the level that every replica can read, the log stays pinned', async () => {
-    const timers = new FilledLog(FEATURE_LEVELS.v3);
-    timers.send({ delayMs: 20 * DAY });
-    await timers.fill(10);
-    expect(timers.start).toBe(0);
-    expect(timers.broker.broker.gauges.pinnedBytes).toBeGreaterThan(SEGMENT);
-    expect(timers.broker.broker.gauges.relocatedBytes).toBe(0);
-  });
-
   test.each(['leads no more', 'takes no entry for a while'])(
     'a leader that %s while it reads what is to be relocated ends nothing',
     async (which) => {
@@ -299,7 +290,7 @@ describe('what is still needed is relocated to the log’s head', () => {
     ['a time', { delayLevel: 0, delayMs: 15 * DAY }],
     ['a level', { delayLevel: 1, delayMs: 0 }],
   ])('retries that share a reference and wait for %s are relocated together', async (_kind, delay) => {
-    const timers = new FilledLog(FEATURE_LEVELS.v7);
+    const timers = new FilledLog();
     timers.command({ type: 'delayLevelsSet', delaysMs: [15 * DAY] });
     timers.broker.sent(timers.session, 'T', 0, makeBatch({ idLow: 3, count: 4, bodyBytes: 400 }));
     const join = {

@@ -4,7 +4,6 @@ import { atOnce, NO_LIMIT } from '../../../../../src/base/task.ts';
 import { emptyRow, JobKeyRows } from '../../../../../src/broker/dedup/state/job-key-rows.ts';
 import { NO_ROW } from '../../../../../src/broker/dedup/state/key-table.ts';
 import { StateLimits } from '../../../../../src/broker/limits.ts';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import { type DedupUntil, JOB_KEY_BOUND_MS } from '../../../../../src/protocol/dedup.ts';
 import { errorCodeOf } from '../../../../../src/protocol/errors.ts';
 import { DROPPED } from '../../../../../src/protocol/operations/send.ts';
@@ -146,7 +145,6 @@ describe('a key that follows its job', () => {
 
   test('follows a delayed job that retention moves within the log', async () => {
     const disks = new SmallDisks();
-    disks.run({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v10 });
     const batch = makeBatch({ properties: [keyed('k')], deferral: { flag: BatchFlag.delayMs, delay: 30 * DAY } });
     const request = { oneWay: false, replication: 0, parts: [{ topic: 'jobs', queueId: 0, sizeBytes: batch.length }] };
     disks.broker.request(disks.session, Op.sendJobs, request, batch);
@@ -181,7 +179,6 @@ describe('a key that follows its job', () => {
       const { checkpoint } = await disks.pop();
       await disks.ask(Op.popAck, { group: 'g', topic: 'jobs', receipts: [{ queueId: 0, checkpoint, offset }] });
     };
-    disks.run({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v12 });
     send(Op.sendJobs, 1, keyed('long'), 10 * DAY);
     send(Op.sendDeduplicated, 2, [[Property.dedupKey, 'reused']], 30 * DAY);
     await disks.check(1);
@@ -200,7 +197,6 @@ describe('a key that follows its job', () => {
 
   test('a quiet broker group has forgotten only the time of its deleted entries, and not the days since', async () => {
     const disks = new SmallDisks();
-    disks.run({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v12 });
     disks.fill(1);
     const lastEntryMs = disks.state.logTimeMs;
     disks.broker.replica.passTime(7 * DAY);
@@ -212,23 +208,6 @@ describe('a key that follows its job', () => {
     disks.expectSameElsewhere();
   });
 
-  test('an upgraded broker group may have forgotten jobs up to its first raise, also after a trim of older entries', async () => {
-    const disks = new SmallDisks();
-    disks.fill(1);
-    disks.broker.replica.passTime(7 * DAY);
-    disks.fill(1);
-    disks.run({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v12 });
-    const raisedMs = disks.state.logTimeMs;
-    disks.broker.replica.passTime(1_000);
-    disks.run({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v12 });
-    await disks.check();
-    expect(disks.deletedSegments).toBeGreaterThan(0);
-    expect(await disks.ask(Op.dedupKeyNewest, { topic: 'jobs', group: 'g', key: 'k' })).toEqual({
-      deletedUntilMs: raisedMs,
-    });
-    disks.expectSameElsewhere();
-  });
-
   test('costs one entry and no read when it is used again', async () => {
     const queue = new Queue();
     queue.add([keyed('k')]);
@@ -236,14 +215,6 @@ describe('a key that follows its job', () => {
     const before = queue.machine.appliedIndex;
     // add() awaits nothing, so a read could not have ended.
     expect([queue.add([keyed('k')]), queue.machine.appliedIndex - before]).toEqual(['stored', 1]);
-  });
-
-  test('needs feature level 10', () => {
-    const queue = new Queue(1, FEATURE_LEVELS.v9);
-    expect([queue.add([keyed('k')]), queue.detail]).toEqual([
-      'FEATURE_LEVEL',
-      expect.stringContaining('dedupUntil needs feature level 10'),
-    ]);
   });
 
   test.each([

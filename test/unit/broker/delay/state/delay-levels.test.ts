@@ -1,11 +1,9 @@
 import { describe, expect, test } from 'vitest';
 import { parseDelayLevels } from '../../../../../src/base/delay-table.ts';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import { ENTRY_HEADER_BYTES } from '../../../../../src/log/layout.ts';
 import { ERRORS } from '../../../../../src/protocol/errors.ts';
 import { SCHEDULE_TOPIC } from '../../../../../src/protocol/names.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
-import { BrokerHarness } from '../../../../tools/support/fake-broker.ts';
 import { delayed, TimerHarness } from '../timer-harness.ts';
 
 describe('delay levels', () => {
@@ -145,7 +143,6 @@ describe('delay levels', () => {
 
   test('a shortened level brings nothing early that waits already, and what comes then is not behind it', async () => {
     const timers = new TimerHarness();
-    timers.command({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v7 });
     // Level 2: 5 s; level 18, which the new table does not have: 2 h.
     timers.send({ level: 2 }, { count: 2 });
     timers.send({ level: 18 }, {}, 1);
@@ -174,11 +171,6 @@ describe('delay levels', () => {
     expect(timers.delivered(1)).toBe(0);
     await timers.pass(1);
     expect(timers.delivered(1)).toBe(1);
-  });
-
-  test('below the feature level that knows it a delay is refused with a code of its own', () => {
-    const broker = BrokerHarness.ready();
-    expect(broker.sent(broker.session(), 'T', 0, delayed({ level: 1 }))).toEqual([ERRORS.FEATURE_LEVEL.number, -1]);
   });
 
   test('a delayed batch that is sent again is stored once', async () => {

@@ -1,20 +1,16 @@
 import { describe, expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
+import { encodeCommand } from '../../../../../src/broker/state/commands.ts';
 import { BrokerStateMachine } from '../../../../../src/broker/state/state-machine.ts';
 import type { AssignedQueue } from '../../../../../src/protocol/operations/groups.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
+import { EntryType } from '../../../../../src/replica/types.ts';
 import { BrokerHarness, makeBatch } from '../../../../tools/support/fake-broker.ts';
 import type { FakeSession } from '../../../../tools/support/fake-session.ts';
 import { MemoryIds, MemoryQueues } from '../../../../tools/support/fake-stores.ts';
 
 /** A group whose offset is at the first of five messages. */
-function start(level: number): BrokerHarness {
-  const broker = new BrokerHarness(
-    {},
-    undefined,
-    {},
-    { featureLevel: { announcedLevel: () => level, autoRaise: true } },
-  );
+function start(): BrokerHarness {
+  const broker = new BrokerHarness();
   broker.replica.leadReady();
   broker.replica.settle();
   const session = broker.session();
@@ -43,13 +39,20 @@ function expire(broker: BrokerHarness): void {
   broker.replica.settle();
 }
 
+/** What leaders of feature level 7 wrote for a member that hung. */
+function silence({ machine, replica }: BrokerHarness, member: string): void {
+  const joinIndex = machine.groups.named('g')?.members.get(member)?.joinIndex ?? 0;
+  replica.propose(EntryType.command, 0, 0, 0, encodeCommand({ type: 'groupSilence', group: 'g', member, joinIndex }));
+  replica.settle();
+}
+
 describe('members that hang at a message', () => {
-  test('are counted while the group stands there, over new leaders and saved states too', () => {
-    const broker = start(FEATURE_LEVELS.v7);
+  test('are counted from an old log while the group stands there, over new leaders and saved states too', () => {
+    const broker = start();
     expect(owned(broker, 'a')?.silentOwners).toBeUndefined();
-    expire(broker);
+    silence(broker, 'a');
     expect(owned(broker, 'b')?.silentOwners).toBe(1);
-    expire(broker);
+    silence(broker, 'b');
     broker.replica.follow(5);
     broker.replica.leadReady(6);
     const queue = owned(broker, 'c');
@@ -65,8 +68,8 @@ describe('members that hang at a message', () => {
     expect(owned(broker, 'c')?.silentOwners).toBeUndefined();
   });
 
-  test('count as dead from level 8 on, so that only a message that ran alone is blamed', () => {
-    const broker = start(FEATURE_LEVELS.v8);
+  test('count as dead, so that only a message that ran alone is blamed', () => {
+    const broker = start();
     owned(broker, 'a');
     expire(broker);
     const session = broker.session();
@@ -76,23 +79,6 @@ describe('members that hang at a message', () => {
     broker.ask(session, Op.groupIsolate, { group: 'g', member: 'b', topic: 'T', queueId: 0, epoch, offset: 0 });
     expire(broker);
     expect(owned(broker, 'c')).toMatchObject({ deadOwners: 2, isCause: true });
-  });
-
-  test('are not those whose connection closed, and nothing is written below the level that knows of them', () => {
-    const crashed = start(FEATURE_LEVELS.v7);
-    const session = crashed.session();
-    owned(crashed, 'a', session);
-    session.closed = true;
-    crashed.broker.closed(session);
-    expire(crashed);
-    expect(crashed.machine.groups.named('g')?.members.size).toBe(0);
-    expect(owned(crashed, 'b')?.silentOwners).toBeUndefined();
-
-    const older = start(FEATURE_LEVELS.v6);
-    owned(older, 'a');
-    expire(older);
-    expect(older.machine.groups.named('g')?.members.size).toBe(0);
-    expect(owned(older, 'b')?.silentOwners).toBeUndefined();
   });
 });
 
@@ -117,7 +103,7 @@ describe('members that die at a message', () => {
   }
 
   test('are counted, and the message is the cause only after a death in isolation, also in a snapshot', () => {
-    const broker = start(FEATURE_LEVELS.v8);
+    const broker = start();
     const got = [die(broker, 'a'), die(broker, 'b'), die(broker, 'c', true), die(broker, 'd')];
     expect(got.map((queue) => [queue?.deadOwners ?? 0, queue?.isCause ?? false])).toEqual([
       [0, false],
@@ -149,7 +135,7 @@ describe('members that die at a message', () => {
     }
 
     test('the next one tries the message alone, so that short-lived owners do not wait at it for ever', () => {
-      const broker = start(FEATURE_LEVELS.v8);
+      const broker = start();
       for (const member of ['a', 'b', 'c']) die(broker, member, member === 'c');
       handOver(broker, 'd');
       const queue = die(broker, 'next', true);
@@ -158,7 +144,7 @@ describe('members that die at a message', () => {
     });
 
     test('a message that was blamed after a single death is still a suspect', () => {
-      const broker = start(FEATURE_LEVELS.v8);
+      const broker = start();
       die(broker, 'a', true);
       handOver(broker, 'b');
       const queue = owned(broker, 'next');
@@ -166,7 +152,7 @@ describe('members that die at a message', () => {
     });
 
     test('its report does not blame the message for the death of the next one', () => {
-      const broker = start(FEATURE_LEVELS.v8);
+      const broker = start();
       for (const member of ['a', 'b']) die(broker, member);
       handOver(broker, 'c', true);
       die(broker, 'next');
@@ -176,7 +162,7 @@ describe('members that die at a message', () => {
   });
 
   test('the message stays the cause when a member leaves that does not own the queue', () => {
-    const broker = start(FEATURE_LEVELS.v8);
+    const broker = start();
     for (const member of ['a', 'b', 'c']) die(broker, member, member === 'c');
     owned(broker, 'owner');
     owned(broker, 'other');
@@ -185,7 +171,7 @@ describe('members that die at a message', () => {
   });
 
   test('a message whose report was withdrawn is not the cause', () => {
-    const broker = start(FEATURE_LEVELS.v12);
+    const broker = start();
     const session = broker.session();
     const report = {
       group: 'g',
@@ -202,13 +188,8 @@ describe('members that die at a message', () => {
     expect([queue?.deadOwners, queue?.isCause]).toEqual([1, undefined]);
   });
 
-  test('are not counted below feature level 8', () => {
-    const broker = start(FEATURE_LEVELS.v7);
-    expect([die(broker, 'a'), die(broker, 'b')].map((queue) => queue?.deadOwners)).toEqual([undefined, undefined]);
-  });
-
   test('only the owner can isolate, and only the message at the committed offset', () => {
-    const broker = start(FEATURE_LEVELS.v8);
+    const broker = start();
     const session = broker.session();
     const request = {
       group: 'g',

@@ -1,5 +1,4 @@
 import { expect, test, vi } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import { resultAdvice, resultFindings } from '../../../../../src/dashboard/diagnosis/result-findings.ts';
 import { LedgerError } from '../../../../../src/protocol/errors.ts';
 import { LARGE_RESULTS_TOPIC, RESULTS_TOPIC } from '../../../../../src/protocol/names.ts';
@@ -83,18 +82,6 @@ test('a quiet cluster writes nothing for the results of its open segment', async
   await jobs.finish(0, '1');
   await jobs.check(10);
   expect([jobs.state.topics.hidden(), await jobs.results(0)]).toEqual([[], ['1']]);
-});
-
-test('results from before the upgrade go with the log, and later ones stay', async () => {
-  const jobs = new Results({ formedAt: FEATURE_LEVELS.v11 });
-  await jobs.finish(0, '0');
-  jobs.run({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v12 });
-  await jobs.finish(1, '1');
-  await jobs.closeSegment();
-  expect(await jobs.results(0, 1)).toEqual(['0', '1']);
-  await jobs.pass(4);
-  expect([await jobs.results(0, 1), jobs.state.keptResults.lost]).toEqual([['absent', '1'], null]);
-  jobs.expectSameElsewhere();
 });
 
 test('a quota of one byte turns packing off, until it is removed', async () => {

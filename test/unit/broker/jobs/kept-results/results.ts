@@ -1,4 +1,3 @@
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import { formatMessageId } from '../../../../../src/protocol/message-id.ts';
 import { RESULTS_TOPIC } from '../../../../../src/protocol/names.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
@@ -14,7 +13,7 @@ export const LARGE = JSON.stringify('x'.repeat(2_000));
 /** A leader with a job queue that stores results. Jobs are known by the low half of their id. */
 export class Results extends SmallDisks {
   constructor(options: ConstructorParameters<typeof SmallDisks>[0] = {}) {
-    super({ formedAt: FEATURE_LEVELS.v12, ...options });
+    super(options);
     this.place('g', 0);
   }
 

@@ -1,16 +1,14 @@
 import { expect, test } from 'vitest';
-import { LevelOf } from '../../../../../src/broker/settings/state/feature-level.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
 import { INVISIBLE_MS, PopBroker } from '../../../../tools/support/pop-broker.ts';
 
 const RELEASE_MS = 1_000;
 
 test.each([
-  ['is released', LevelOf.popExpiry, false, 1],
-  ['stays reserved if a renewal is in the log before the release', LevelOf.popExpiry, true, 0],
-  ['stays reserved below the feature level', LevelOf.popExpiry - 1, false, 0],
-])("a closed connection's job %s", async (_title, level, isRenewed, count) => {
-  const broker = new PopBroker(1, level, undefined, { releaseOnCloseMs: RELEASE_MS });
+  ['is released', false, 1],
+  ['stays reserved if a renewal is in the log before the release', true, 0],
+])("a closed connection's job %s", async (_title, isRenewed, count) => {
+  const broker = new PopBroker(1, undefined, undefined, { releaseOnCloseMs: RELEASE_MS });
   broker.fill(1);
   const other = broker.session();
   const worker = broker.session();

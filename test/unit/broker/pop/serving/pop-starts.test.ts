@@ -1,11 +1,9 @@
 import { expect, test } from 'vitest';
 import { StateLimits } from '../../../../../src/broker/limits.ts';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
-import { decodeCommand, encodeCommand } from '../../../../../src/broker/state/commands.ts';
+import { decodeCommand } from '../../../../../src/broker/state/commands.ts';
 import { queueKey } from '../../../../../src/broker/topics/state/topics.ts';
 import type { PopRequest } from '../../../../../src/protocol/operations/pops.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
-import { EntryType } from '../../../../../src/replica/types.ts';
 import { BrokerHarness, makeBatch } from '../../../../tools/support/fake-broker.ts';
 
 const WANTED = { group: 'g', topic: 'T', queueId: -1, maxBytes: 1_024, maxMessages: 1, tagHashes: [], ordered: false };
@@ -16,11 +14,9 @@ const QUEUES = 4_100;
 const FILLED = [0, 3_000, QUEUES - 2, QUEUES - 1];
 const EMPTY = expect.objectContaining({ count: 0 });
 
-function leaderWith(queues = QUEUES, level: number = FEATURE_LEVELS.v7) {
+function leaderWith(queues = QUEUES) {
   const leader = BrokerHarness.ready({ T: queues, other: 1 });
   const { replica, machine, clock } = leader;
-  replica.propose(EntryType.command, 0, 0, 0, encodeCommand({ type: 'featureLevelRaise', level }));
-  replica.settle();
   clock.runDeferred();
   const session = leader.session();
   return {
@@ -45,10 +41,10 @@ function leaderWith(queues = QUEUES, level: number = FEATURE_LEVELS.v7) {
   };
 }
 
-test.each([FEATURE_LEVELS.v6, FEATURE_LEVELS.v7])(
-  'a large start has small entries, and the pop waits for all (level %i)',
-  (level) => {
-    const { leader, fill, pop, finish, offsets } = leaderWith(QUEUES, level);
+test(
+  'a large start has small entries, and the pop waits for all',
+  () => {
+    const { leader, fill, pop, finish, offsets } = leaderWith();
     const { replica } = leader;
     fill(FILLED);
     const answer = pop();
@@ -159,7 +155,7 @@ test('a start that met the maximum number of offsets gives the group no history 
 });
 
 test('a pop from the first message gives its group an offset in empty queues, so that their backlog is kept', () => {
-  const { fill, pop, finish, offsets } = leaderWith(2, FEATURE_LEVELS.v9);
+  const { fill, pop, finish, offsets } = leaderWith(2);
   fill([0]);
   const answer = pop({ from: 'first', young: true });
   finish();

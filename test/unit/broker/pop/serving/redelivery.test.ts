@@ -1,7 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { nextStep } from '../../../../../src/broker/pop/serving/redelivery.ts';
 import { Checkpoint, Phase } from '../../../../../src/broker/pop/state/checkpoints.ts';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import type { PopConsumerKind, PopRequest, PopResponse } from '../../../../../src/protocol/operations/pops.ts';
 import { INVISIBLE_MS, offsetsOf, PopBroker } from '../../../../tools/support/pop-broker.ts';
 
@@ -114,13 +113,6 @@ test.each(['manual', 'simple'] as const)(
     ]);
   },
 );
-
-test('below feature level 8, each delivery is an attempt', async () => {
-  const broker = new PopBroker(1, FEATURE_LEVELS.v7);
-  broker.fill(2);
-  expect(await runWorkers(broker, 'handler', { maxAttempts: 3 }, '0/1')).toEqual({ done: [], deaths: 3 });
-  expect(await broker.reasons()).toEqual(['', '']);
-});
 
 describe('retries and new messages', () => {
   /** Pops this many times, and fails each message at once. */

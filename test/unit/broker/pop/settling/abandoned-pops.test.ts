@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import { queueKey } from '../../../../../src/broker/topics/state/topics.ts';
 import type { GroupJoinRequest } from '../../../../../src/protocol/operations/groups.ts';
 import type { PopRequest, PopResponse } from '../../../../../src/protocol/operations/pops.ts';
@@ -33,7 +32,7 @@ const JOIN: GroupJoinRequest = {
 /** A leader with messages in T's first queue. */
 class PoppedLog extends FilledLog {
   constructor() {
-    super(FEATURE_LEVELS.v6);
+    super();
     for (let low = 0; low < MESSAGES; low++) this.broker.sent(this.session, 'T', 0, makeBatch({ idLow: low }));
   }
 

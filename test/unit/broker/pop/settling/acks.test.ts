@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import { MAX_POP_RECEIPTS, type PopResponse } from '../../../../../src/protocol/operations/pops.ts';
 import { Op, type RequestBody } from '../../../../../src/protocol/operations.ts';
 import { BY_KEY, INVISIBLE_MS, PopBroker, placesOf } from '../../../../tools/support/pop-broker.ts';
@@ -16,8 +15,8 @@ function rangesOf({ queueId, checkpoint }: PopResponse, ...ranges: [number, numb
   };
 }
 
-async function holding(count: number, level?: number) {
-  const broker = new PopBroker(1, level);
+async function holding(count: number) {
+  const broker = new PopBroker();
   const worker = broker.session();
   broker.fill(count);
   return { broker, worker, popped: await broker.pop(worker) };
@@ -39,10 +38,9 @@ test('a range that ends beyond the largest offset has expired receipts', async (
   });
 });
 
-test('ranges have a limit, and need their feature level', async () => {
-  const { broker, worker, popped } = await holding(1, FEATURE_LEVELS.v9);
+test('ranges have a limit', async () => {
+  const { broker, worker, popped } = await holding(1);
   expect(broker.ask(worker, Op.popAckRanges, rangesOf(popped, [0, MAX_POP_RECEIPTS], [0, 1]))).toBe('BAD_REQUEST');
-  expect(broker.ask(worker, Op.popAckRanges, rangesOf(popped, [0, 1]))).toBe('FEATURE_LEVEL');
 });
 
 test('a place under a limit is taken in the write group that frees it, and once if the acknowledgement comes twice', async () => {

@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
 import { INVISIBLE_MS, offsetsOf, PopBroker } from '../../../../tools/support/pop-broker.ts';
 
@@ -28,12 +27,10 @@ test('a job that its worker gives up is a dead letter after one entry, so a chan
   expect(offsetsOf(await broker.pop(worker))).toEqual([0]);
 });
 
-const LEVELS = [FEATURE_LEVELS.v10, FEATURE_LEVELS.v11];
-
-test.each(LEVELS)(
-  'a job that its worker gives up goes to no pop that is woken by the same commit (level %i)',
-  async (level) => {
-    const broker = new PopBroker(1, level);
+test(
+  'a job that its worker gives up goes to no pop that is woken by the same commit',
+  async () => {
+    const broker = new PopBroker();
     const [worker, other] = [broker.session(), broker.session()];
     broker.limitConcurrency(2);
     broker.fill(2);

@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import { queueKey } from '../../../../../src/broker/topics/state/topics.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
 import { Property } from '../../../../../src/protocol/properties.ts';
@@ -14,9 +13,8 @@ const MINUTE = 60_000;
  */
 function withJobs(
   livesMs: Readonly<Record<number, number | null>> = {},
-  formedAt: number = FEATURE_LEVELS.v10,
 ): SmallDisks {
-  const disks = new SmallDisks({ formedAt });
+  const disks = new SmallDisks();
   disks.place('g', 0);
   for (let offset = 0; offset < 26; offset++) {
     const lifeMs = offset in livesMs ? livesMs[offset] : MINUTE;
@@ -77,10 +75,4 @@ test('a group that was moved back meanwhile is not skipped', () => {
   const disks = withJobs();
   disks.run({ type: 'backlogExpire', group: 'g', topicId: 1, queueId: 0, from: 4, to: 8 });
   expect(offsetOf(disks)).toBe(0);
-});
-
-test('below feature level 10 the backlog stays, and is named', async () => {
-  const disks = withJobs({}, FEATURE_LEVELS.v9);
-  await disks.check(4);
-  expect([disks.deletedSegments, disks.broker.broker.gauges.retentionWait]).toEqual([0, 'backlog']);
 });

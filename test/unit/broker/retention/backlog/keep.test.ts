@@ -1,6 +1,5 @@
 import { describe, expect, test } from 'vitest';
 import type { PopReceipt } from '../../../../../src/broker/pop/state/commands.ts';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
 import { DAY, SEGMENT, SmallDisks } from './small-disks.ts';
 
@@ -65,7 +64,8 @@ describe('a kept backlog', () => {
   });
 
   test('includes the retries of a classic consumer, also if only their topic keeps; a drop counts each message once', async () => {
-    const disks = withBacklog({ formedAt: FEATURE_LEVELS.v8 });
+    const disks = withBacklog();
+    await disks.ask(Op.backlogPolicySet, { topic: '*', policy: 'drop' });
     await disks.ask(Op.backlogPolicySet, { topic: 'jobs', policy: 'keep' });
     const member = { group: 'g', member: 'm' };
     await disks.ask(Op.groupJoin, {

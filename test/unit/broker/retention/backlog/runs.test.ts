@@ -5,7 +5,6 @@ import { WaitingReferences } from '../../../../../src/broker/delay/waiting-refer
 import { Reader } from '../../../../../src/broker/pull/reader.ts';
 import { MessageReferences } from '../../../../../src/broker/references/message-references.ts';
 import { CopyCosts } from '../../../../../src/broker/retention/backlog/copy-costs.ts';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import type { QueueState } from '../../../../../src/broker/topics/state/topics.ts';
 import { UnitBatch } from '../../../../../src/log/indexes/consume-queue-types.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
@@ -16,8 +15,8 @@ import { DAY, SmallDisks } from './small-disks.ts';
 const BATCHES = 60;
 
 /** Each batch has its own time, size and tags. The copies of all of them take more than a segment. */
-function withImport(formedAt: number = FEATURE_LEVELS.v11): { disks: SmallDisks; queue: QueueState } {
-  const disks = new SmallDisks({ formedAt, segments: 200 });
+function withImport(): { disks: SmallDisks; queue: QueueState } {
+  const disks = new SmallDisks({ segments: 200 });
   disks.place('g', 0);
   for (let n = 0; n < BATCHES; n++) {
     disks.broker.replica.passTime(1_000);
@@ -93,18 +92,15 @@ test('copies that replace the middle of a run leave both ends readable', async (
   for (const [offset, , timeMs] of batches) expect(await queue.offsetAtTime(timeMs as number)).toBe(offset);
 });
 
-test.each([
-  ['below feature level 11', FEATURE_LEVELS.v10, false],
-  ['with an extended retention', FEATURE_LEVELS.v11, true],
-])('%s, each batch has a unit', async (_name, level, isExtended) => {
-  const { disks } = withImport(level);
-  if (isExtended) disks.run({ type: 'retentionSet', name: 'jobs', retentionMs: DAY, maxBytes: 1_000 });
+test('with an extended retention, each batch has a unit', async () => {
+  const { disks } = withImport();
+  disks.run({ type: 'retentionSet', name: 'jobs', retentionMs: DAY, maxBytes: 1_000 });
   await copyAgain(disks);
   expect(disks.state.retained.size).toBe(BATCHES);
 });
 
 test('the second copy of dead letters is planned with the size of their reasons', async () => {
-  const disks = new SmallDisks({ formedAt: FEATURE_LEVELS.v11, segments: 200 });
+  const disks = new SmallDisks({ segments: 200 });
   const [letters, reasonBytes, member] = [8, 500, { group: 'g', member: 'm' }];
   disks.place('g', 0);
   disks.sendJobs(letters);
@@ -148,7 +144,7 @@ const UNITS_OF_TWO_QUEUES = 2 * 26;
 
 test('a backlog that grows in every queue and segment does not use up the units, however often the log is replaced', () =>
   withStateLimits({ maxRetainedUnits: UNITS_OF_TWO_QUEUES }, async () => {
-    const disks = new SmallDisks({ formedAt: FEATURE_LEVELS.v11, segments: 40 });
+    const disks = new SmallDisks({ segments: 40 });
     disks.place('g', 0);
     for (let segments = 0; segments < 120; segments++) {
       for (const queueId of [0, 1]) disks.sendJobs(1, queueId);
@@ -165,7 +161,7 @@ test('a backlog that grows in every queue and segment does not use up the units,
 
 test('messages that were copied early are read once, and stay when their segment follows', () =>
   withStateLimits({ maxRetainedUnits: UNITS_OF_TWO_QUEUES }, async () => {
-    const disks = new SmallDisks({ formedAt: FEATURE_LEVELS.v11, segments: 200 });
+    const disks = new SmallDisks({ segments: 200 });
     disks.place('g', 0);
     disks.sendJobs(3);
     disks.fill(4);

@@ -1,6 +1,5 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import { type Command, encodeCommand } from '../../../../../src/broker/state/commands.ts';
 import { BrokerStateMachine } from '../../../../../src/broker/state/state-machine.ts';
 import type { DiskSpace } from '../../../../../src/io/disk.ts';
@@ -31,7 +30,7 @@ export class SmallDisks {
   readonly #volumeBytes: number;
   #jobs = 0;
 
-  constructor({ formedAt = FEATURE_LEVELS.v9 as number, percent = null as number | null, segments = 22 } = {}) {
+  constructor({ percent = null as number | null, segments = 22 } = {}) {
     this.#volumeBytes = segments * SEGMENT;
     const space = (): Promise<DiskSpace> => Promise.resolve(this.#disk(0));
     const diskWatermark = {
@@ -46,8 +45,6 @@ export class SmallDisks {
     this.broker = BrokerHarness.ready({ jobs: 2, clicks: 1 }, {}, SEGMENT, { diskWatermark });
     this.state = this.broker.machine;
     this.session = this.broker.session();
-    for (const level of [formedAt, Math.max(formedAt, FEATURE_LEVELS.v9)])
-      this.run({ type: 'featureLevelRaise', level });
   }
 
   #disk(replica: number): DiskSpace {

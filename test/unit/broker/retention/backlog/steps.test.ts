@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import { makeBatch } from '../../../../tools/support/fake-broker.ts';
 import { DAY, SEGMENT, SmallDisks } from './small-disks.ts';
 
@@ -8,7 +7,7 @@ import { DAY, SEGMENT, SmallDisks } from './small-disks.ts';
  * space.
  */
 async function withImport(): Promise<SmallDisks> {
-  const disks = new SmallDisks({ formedAt: FEATURE_LEVELS.v11 });
+  const disks = new SmallDisks();
   disks.place('g', 0);
   while (disks.state.endPosition < 8 * SEGMENT)
     disks.broker.sent(disks.session, 'jobs', 0, makeBatch({ bodyBytes: 300 }));
@@ -90,7 +89,7 @@ test('a new leader refuses sends with BUSY while the files of the last trim are 
 });
 
 test('without a way to free space, sends are refused with DISK_FULL at once', async () => {
-  const disks = new SmallDisks({ formedAt: FEATURE_LEVELS.v11 });
+  const disks = new SmallDisks();
   disks.place('g', 0);
   disks.fill(10, 'jobs');
   await disks.check();
@@ -144,7 +143,7 @@ test('disks that pass a threshold do not wait for the next regular check', async
 });
 
 test('the copies of several queues share their writes, since each write is padded', async () => {
-  const disks = new SmallDisks({ formedAt: FEATURE_LEVELS.v11 });
+  const disks = new SmallDisks();
   disks.place('g', 0);
   for (const queueId of [0, 1]) disks.sendJobs(3, queueId);
   disks.fill(2);

@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import type { QueueState } from '../../../../../src/broker/topics/state/topics.ts';
 import { withStateLimits } from '../../../../sim/state-limits.ts';
 import { DAY, SEGMENT, SmallDisks } from '../backlog/small-disks.ts';
@@ -8,7 +7,7 @@ class KeptJobs extends SmallDisks {
   readonly queue = this.state.topics.queue(1, 0) as QueueState;
 
   constructor() {
-    super({ formedAt: FEATURE_LEVELS.v12 });
+    super();
     this.keep('jobs', 30 * DAY);
   }
 

@@ -43,8 +43,8 @@ test('a shared reference in a retry topic with an extended retention is read, fo
   log.expectTheSameElsewhere();
 });
 
-test.each([6, 7])('delayList counts waiting retries at level %d', async (level) => {
-  const log = new FilledLog(level);
+test('delayList counts waiting retries', async () => {
+  const log = new FilledLog();
   log.broker.sent(log.session, 'T', 0, makeBatch({ idLow: 10, count: 100, bodyBytes: 10 }));
   await back(
     log,

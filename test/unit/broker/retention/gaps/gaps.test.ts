@@ -1,7 +1,6 @@
 import { describe, expect, test, vi } from 'vitest';
 import { SkippedStarts } from '../../../../../src/broker/offsets/skipped-starts.ts';
 import type { PopReceipt } from '../../../../../src/broker/pop/state/commands.ts';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import type { QueueState } from '../../../../../src/broker/topics/state/topics.ts';
 import { ReceivedBatch } from '../../../../../src/client/message.ts';
 import type { PullResponse } from '../../../../../src/protocol/operations/pull.ts';
@@ -20,10 +19,6 @@ const OLD = [1, 4, 5, 8];
 
 class Jobs extends SmallDisks {
   readonly queue = this.state.topics.queue(1, 0) as QueueState;
-
-  constructor(formedAt: number = FEATURE_LEVELS.v12) {
-    super({ formedAt });
-  }
 
   /** A group takes all new jobs, and finishes all but some. */
   finishExcept(unfinished: readonly number[], group = 'g'): void {
@@ -101,10 +96,6 @@ describe('a trim', () => {
     await jobs.trim();
     expect([await jobs.read(), jobs.state.retained.size, jobs.drops]).toEqual([[1, 8], 1, []]);
     jobs.expectSameElsewhere();
-  });
-
-  test('makes no gaps below feature level 12', async () => {
-    expect(await (await thinnedJobs(new Jobs(FEATURE_LEVELS.v11))).read()).toEqual(ALL.slice(1));
   });
 
   test('keeps all that a stream has not committed', async () => {

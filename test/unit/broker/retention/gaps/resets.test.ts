@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest';
 import type { PopReceipt } from '../../../../../src/broker/pop/state/commands.ts';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import type { QueueState } from '../../../../../src/broker/topics/state/topics.ts';
 import type { PullResponse } from '../../../../../src/protocol/operations/pull.ts';
 import { Prng } from '../../../../sim/prng.ts';
@@ -15,7 +14,7 @@ test.each(seedsOr(seedsFrom(1, 12)))(
   async (seed) => {
     const prng = new Prng(seed);
     const draw = (below: number): number => prng.u32() % below;
-    const disks = new SmallDisks({ formedAt: FEATURE_LEVELS.v12, segments: 60 });
+    const disks = new SmallDisks({ segments: 60 });
     const { broker, session, state } = disks;
     const queue = state.topics.queue(1, 0) as QueueState;
     const unfinished = { g: new Set<number>(), h: new Set<number>() };

@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import { ENTRY_HEADER_BYTES } from '../../../../../src/log/layout.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
 import { EntryType } from '../../../../../src/replica/types.ts';
@@ -12,7 +11,7 @@ function remind(log: FilledLog, count: number): void {
 }
 
 test('reminders take no rows, however often they are relocated, and each arrives once', async () => {
-  const log = new FilledLog(FEATURE_LEVELS.v10);
+  const log = new FilledLog();
   const { relocated } = log.broker.machine;
   const freeRows = relocated.freeUnitRows;
   const { trim } = relocated;
@@ -33,7 +32,7 @@ test('reminders take no rows, however often they are relocated, and each arrives
 });
 
 test('a cancellation that meets the second relocation of its message holds', async () => {
-  const log = new FilledLog(FEATURE_LEVELS.v10);
+  const log = new FilledLog();
   const { replica } = log.broker;
   remind(log, 2);
   await log.fill(6);
@@ -53,7 +52,7 @@ test('a cancellation that meets the second relocation of its message holds', asy
 });
 
 test('reminders that pin the log are named, and deleting their topic frees it without a copy', async () => {
-  const log = new FilledLog(FEATURE_LEVELS.v10);
+  const log = new FilledLog();
   const { broker, machine } = log.broker;
   for (let low = 0; low < 12; low++) log.send({ delayMs: 30 * DAY }, { idLow: low, bodyBytes: 5_000 });
   await log.pass(4 * DAY, DAY);
@@ -67,7 +66,7 @@ test('reminders that pin the log are named, and deleting their topic frees it wi
 });
 
 test('copies are read and proposed together', async () => {
-  const log = new FilledLog(FEATURE_LEVELS.v10);
+  const log = new FilledLog();
   const { replica } = log.broker;
   remind(log, 20);
   replica.hotFrom = Number.POSITIVE_INFINITY;
@@ -87,13 +86,12 @@ test('copies are read and proposed together', async () => {
 });
 
 test.each([1, 2, 3, 4])(
-  'timers of level 9 arrive once, although each later leader fails after %i entries',
+  'timers arrive once, although each later leader fails after %i entries',
   async (entries) => {
-    const log = new FilledLog(FEATURE_LEVELS.v9);
+    const log = new FilledLog();
     remind(log, 6);
     await log.fill(5);
     expect(await log.ask(Op.delayCancel, { id: idOf(1), topic: 'T' })).toEqual({});
-    log.command({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v10 });
     const { relocatedBytes } = log.broker.broker.gauges;
     for (let halfDay = 0; halfDay < 11; halfDay++) await log.loseLeadershipAfter(entries, 100 + halfDay);
     await log.fill(1);

@@ -3,7 +3,6 @@ import type { PopReceipt } from '../../../../../src/broker/pop/state/commands.ts
 import { Slicer } from '../../../../../src/broker/pull/slices.ts';
 import { RetainedQueue } from '../../../../../src/broker/retention/extended/state/retained-queue.ts';
 import type { RunReader } from '../../../../../src/broker/retention/extended/state/runs.ts';
-import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import type { QueueState } from '../../../../../src/broker/topics/state/topics.ts';
 import { ReceivedBatch } from '../../../../../src/client/message.ts';
 import { UnitBatch } from '../../../../../src/log/indexes/consume-queue-types.ts';
@@ -28,8 +27,8 @@ class Jobs extends SmallDisks {
   readonly queue = this.state.topics.queue(1, 0) as QueueState;
   sent = 0;
 
-  constructor(formedAt: number = FEATURE_LEVELS.v13) {
-    super({ formedAt, segments: 200 });
+  constructor() {
+    super({ segments: 200 });
   }
 
   add(count: number): void {
@@ -139,18 +138,6 @@ describe('unfinished jobs', () => {
     },
   );
 
-  test('keep their batches below feature level 13, and lose them after the raise', async () => {
-    const jobs = new Jobs(FEATURE_LEVELS.v12);
-    jobs.add(20);
-    jobs.finish((offset) => offset !== 7);
-    await jobs.trim();
-    expect(jobs.state.retained.bytes).toBeGreaterThan(20 * BODY_BYTES);
-
-    jobs.run({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v13 });
-    await jobs.trim();
-    expect([await jobs.pullAll(), jobs.state.retained.bytes < COPY_BYTES]).toEqual([[7], true]);
-  });
-
   test('keep only themselves if all finished jobs come before them', async () => {
     const jobs = new Jobs();
     jobs.add(50);
@@ -218,8 +205,8 @@ describe('dead letters', () => {
     return letters;
   }
 
-  test('keep only themselves, also below feature level 13', async () => {
-    const jobs = new Jobs(FEATURE_LEVELS.v12);
+  test('keep only themselves', async () => {
+    const jobs = new Jobs();
     const letters = await withLetters(jobs);
     await jobs.trim();
     expect([await jobs.pullAll(LETTERS), jobs.state.retained.bytes < 10 * COPY_BYTES]).toEqual([letters, true]);
