@@ -164,7 +164,8 @@ export class MembershipChanges {
       const message = 'this replica is not the leader; `ledgermq raft status` shows which one is';
       return Promise.reject(new LedgerError('NOT_LEADER', message));
     }
-    if (!mayChange()) return Promise.reject(new LedgerError('NOT_READY', 'the leader has just been elected; try again'));
+    if (!mayChange())
+      return Promise.reject(new LedgerError('NOT_READY', 'the leader has just been elected; try again'));
 
     const refusal = this.#refusal(replicaId, added);
     if (refusal !== null) return Promise.reject(new LedgerError('BAD_REQUEST', refusal));

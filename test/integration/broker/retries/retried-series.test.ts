@@ -69,7 +69,14 @@ function start(isShared = true, count = COUNT, batches = 2) {
   };
   /** Sends all requests before the first is applied. @returns the errors of each */
   const fail = async (requests: readonly SentBackMessage[][], topic = 'T'): Promise<number[][]> => {
-    const request = { ...member, topic, queueId: 0, epoch: epochOf(topic), maxReconsumeTimes: 16, mayBeLate: !isShared };
+    const request = {
+      ...member,
+      topic,
+      queueId: 0,
+      epoch: epochOf(topic),
+      maxReconsumeTimes: 16,
+      mayBeLate: !isShared,
+    };
     const ids = requests.map((messages) => broker.request(session, Op.sendBack, { ...request, messages }));
     const errors: number[][] = [];
     for (const id of ids) errors.push(((await answer(id)) as { errors: number[] }).errors);

@@ -40,14 +40,11 @@ test('a queue delivers up to the limit of retries, lets those messages fail too,
 test.each([
   [1, expect.objectContaining({ count: 8 })],
   [1.2, 'TOO_MANY'],
-])(
-  'at %f times the limit on checkpoints, the floor decides for another group',
-  async (share, answer) => {
-    const limit = vi
-      .spyOn(StateLimits as { maxPopCheckpoints: number }, 'maxPopCheckpoints', 'get')
-      .mockReturnValue(1_000);
-    onTestFinished(() => limit.mockRestore());
-    const broker = withRetries(share * 1_000);
-    expect(await broker.pop(broker.session(), { group: 'other' })).toEqual(answer);
-  },
-);
+])('at %f times the limit on checkpoints, the floor decides for another group', async (share, answer) => {
+  const limit = vi
+    .spyOn(StateLimits as { maxPopCheckpoints: number }, 'maxPopCheckpoints', 'get')
+    .mockReturnValue(1_000);
+  onTestFinished(() => limit.mockRestore());
+  const broker = withRetries(share * 1_000);
+  expect(await broker.pop(broker.session(), { group: 'other' })).toEqual(answer);
+});

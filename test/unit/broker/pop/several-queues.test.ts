@@ -73,8 +73,8 @@ describe('stored messages', () => {
 
   test('a pop without maxQueues gets one queue', async () => {
     const { broker, worker } = brokerWith([1, 1]);
-  const answer = await broker.pop(worker);
-      expect([placesOf(answer), answer.hasRanges]).toEqual([['0@0'], undefined]);
+    const answer = await broker.pop(worker);
+    expect([placesOf(answer), answer.hasRanges]).toEqual([['0@0'], undefined]);
   });
 
   test('a queue that must be read from files has the next turn', async () => {

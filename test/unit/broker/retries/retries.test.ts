@@ -438,7 +438,7 @@ describe('why a dead letter died', () => {
   const dead = { delayLevel: -1 };
   const reasonsOf = async (broker: BrokerHarness): Promise<unknown> => (await marksOf(broker, 9)).reasons;
 
-  test("is kept with its member", async () => {
+  test('is kept with its member', async () => {
     const broker = start();
     const session = broker.session();
     const epoch = epochOf(join(broker, session), 'T', 1);

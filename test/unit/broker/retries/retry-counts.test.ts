@@ -44,24 +44,21 @@ describe('the waiting retries of a stream', () => {
     expect(await stream.retrying()).toBeUndefined();
   });
 
-  test(
-    'keep their count through trims and restarts',
-    async () => {
-      const stream = new FailingStream();
-      stream.run({ type: 'delayLevelsSet', delaysMs: [1_000, 5_000, 10_000, 20 * DAY] });
-      await stream.fail([...SOON, { delayLevel: 4 }, { delayLevel: 4 }, { delayMs: 20 * DAY }, { delayMs: 20 * DAY }]);
-      await stream.pass(10_000);
-      stream.fill(4);
-      await stream.check(7);
-      expect(stream.deletedSegments).toBeGreaterThan(0);
-      expect(await stream.retrying('jobs')).toBe(4);
+  test('keep their count through trims and restarts', async () => {
+    const stream = new FailingStream();
+    stream.run({ type: 'delayLevelsSet', delaysMs: [1_000, 5_000, 10_000, 20 * DAY] });
+    await stream.fail([...SOON, { delayLevel: 4 }, { delayLevel: 4 }, { delayMs: 20 * DAY }, { delayMs: 20 * DAY }]);
+    await stream.pass(10_000);
+    stream.fill(4);
+    await stream.check(7);
+    expect(stream.deletedSegments).toBeGreaterThan(0);
+    expect(await stream.retrying('jobs')).toBe(4);
 
-      await stream.restart();
-      expect(await stream.retrying('jobs')).toBe(4);
-      await stream.pass(13 * DAY);
-      expect(await stream.retrying()).toBeUndefined();
-    },
-  );
+    await stream.restart();
+    expect(await stream.retrying('jobs')).toBe(4);
+    await stream.pass(13 * DAY);
+    expect(await stream.retrying()).toBeUndefined();
+  });
 
   test('are unknown during a slow recount, and exact after it although some came and went meanwhile', async () => {
     const stream = new FailingStream();

@@ -99,12 +99,7 @@ function cluster() {
         appliedTopics,
         down,
       );
-      const group = new BrokerHarness(
-        {},
-        undefined,
-        {},
-        { brokerName, clusterTopics: vine.of(brokerName), routing },
-      );
+      const group = new BrokerHarness({}, undefined, {}, { brokerName, clusterTopics: vine.of(brokerName), routing });
       group.replica.leadReady();
       group.replica.settle();
       return [brokerName, group] as const;

@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import type { AdminSession } from '../../../../src/cli/connection/admin-session.ts';
 import { ClusterMessages, queueParts } from '../../../../src/cli/messages/cluster-messages.ts';
 import { LineMaker } from '../../../../src/cli/messages/message-line.ts';
@@ -24,7 +23,7 @@ test.each([
   { deletion: 'a further gap', lines: 5 },
   { deletion: 'a trim', lines: 0 },
 ])('an export counts what $deletion deletes meanwhile, and no earlier gap', async ({ deletion, lines }) => {
-  const disks = new SmallDisks({ formedAt: FEATURE_LEVELS.v12 });
+  const disks = new SmallDisks();
   const thin = (to: number): void =>
     disks.run({ type: 'thin', topicId: 1, queueId: 0, to, wantedFrom: to, cause: 'age' });
   disks.sendJobs(10);

@@ -41,26 +41,23 @@ function leaderWith(queues = QUEUES) {
   };
 }
 
-test(
-  'a large start has small entries, and the pop waits for all',
-  () => {
-    const { leader, fill, pop, finish, offsets } = leaderWith();
-    const { replica } = leader;
-    fill(FILLED);
-    const answer = pop();
-    const sizes: unknown[] = [];
-    while (!replica.allApplied()) {
-      expect(answer()).toBeUndefined();
-      const command = decodeCommand(replica.entry(replica.positions.length).body);
-      sizes.push(command.type === 'offsetCommit' && command.commits[0]?.[2].length);
-      replica.commit();
-    }
-    finish();
-    expect(sizes).toEqual([2_000, 2_000, 100]);
-    expect(answer()).toEqual(EMPTY);
-    expect(offsets(FILLED)).toEqual([5, 5, 5, 5]);
-  },
-);
+test('a large start has small entries, and the pop waits for all', () => {
+  const { leader, fill, pop, finish, offsets } = leaderWith();
+  const { replica } = leader;
+  fill(FILLED);
+  const answer = pop();
+  const sizes: unknown[] = [];
+  while (!replica.allApplied()) {
+    expect(answer()).toBeUndefined();
+    const command = decodeCommand(replica.entry(replica.positions.length).body);
+    sizes.push(command.type === 'offsetCommit' && command.commits[0]?.[2].length);
+    replica.commit();
+  }
+  finish();
+  expect(sizes).toEqual([2_000, 2_000, 100]);
+  expect(answer()).toEqual(EMPTY);
+  expect(offsets(FILLED)).toEqual([5, 5, 5, 5]);
+});
 
 test('the group gets a message that is stored between two entries of its start', () => {
   const { leader, session, fill, pop, finish } = leaderWith();

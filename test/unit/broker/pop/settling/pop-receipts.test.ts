@@ -27,20 +27,17 @@ test('a job that its worker gives up is a dead letter after one entry, so a chan
   expect(offsetsOf(await broker.pop(worker))).toEqual([0]);
 });
 
-test(
-  'a job that its worker gives up goes to no pop that is woken by the same commit',
-  async () => {
-    const broker = new PopBroker();
-    const [worker, other] = [broker.session(), broker.session()];
-    broker.limitConcurrency(2);
-    broker.fill(2);
-    const { checkpoint } = await broker.pop(worker);
-    const receipt = { group: 'g', topic: 'T', queueId: 0, checkpoint };
-    const parked = broker.beginPop(other, { waitMs: 20_000 });
-    // This retry frees a place under the limit, which wakes the parked pop.
-    broker.request(worker, Op.popChange, { ...receipt, offset: 0, invisibleMs: 60_000, state: 'failed' });
-    const givenUp = broker.request(worker, Op.popDeadLetter, { ...receipt, offset: 1, reason: 'invalid', member: 'w' });
-    expect(await broker.answer(worker, givenUp)).toEqual({});
-    expect([other.answers.get(parked), await broker.reasons()]).toEqual([undefined, ['invalid']]);
-  },
-);
+test('a job that its worker gives up goes to no pop that is woken by the same commit', async () => {
+  const broker = new PopBroker();
+  const [worker, other] = [broker.session(), broker.session()];
+  broker.limitConcurrency(2);
+  broker.fill(2);
+  const { checkpoint } = await broker.pop(worker);
+  const receipt = { group: 'g', topic: 'T', queueId: 0, checkpoint };
+  const parked = broker.beginPop(other, { waitMs: 20_000 });
+  // This retry frees a place under the limit, which wakes the parked pop.
+  broker.request(worker, Op.popChange, { ...receipt, offset: 0, invisibleMs: 60_000, state: 'failed' });
+  const givenUp = broker.request(worker, Op.popDeadLetter, { ...receipt, offset: 1, reason: 'invalid', member: 'w' });
+  expect(await broker.answer(worker, givenUp)).toEqual({});
+  expect([other.answers.get(parked), await broker.reasons()]).toEqual([undefined, ['invalid']]);
+});

@@ -11,9 +11,7 @@ const MINUTE = 60_000;
  * Six segments and a half of jobs, of which the group `g` has finished none.
  * @param livesMs by offset; the others live for a minute
  */
-function withJobs(
-  livesMs: Readonly<Record<number, number | null>> = {},
-): SmallDisks {
+function withJobs(livesMs: Readonly<Record<number, number | null>> = {}): SmallDisks {
   const disks = new SmallDisks();
   disks.place('g', 0);
   for (let offset = 0; offset < 26; offset++) {

@@ -16,7 +16,7 @@ async function back(log: FilledLog, topic: string, offsets: number[], over = {})
 }
 
 test('a shared reference in a retry topic with an extended retention is read, found and sent back from its middle', async () => {
-  const log = new FilledLog(7);
+  const log = new FilledLog();
   log.command({ type: 'retentionSet', name: RETRY, retentionMs: 30 * DAY, maxBytes: 1_000_000 });
   log.broker.sent(log.session, 'T', 0, makeBatch({ idLow: 10, count: 12, bodyBytes: 200 }));
   await back(log, 'T', [1, 2, 3, 4, 5, 6]);

@@ -85,21 +85,18 @@ test('copies are read and proposed together', async () => {
   expect([readsAtCopies.length, new Set(readsAtCopies).size]).toEqual([20, 1]);
 });
 
-test.each([1, 2, 3, 4])(
-  'timers arrive once, although each later leader fails after %i entries',
-  async (entries) => {
-    const log = new FilledLog();
-    remind(log, 6);
-    await log.fill(5);
-    expect(await log.ask(Op.delayCancel, { id: idOf(1), topic: 'T' })).toEqual({});
-    const { relocatedBytes } = log.broker.broker.gauges;
-    for (let halfDay = 0; halfDay < 11; halfDay++) await log.loseLeadershipAfter(entries, 100 + halfDay);
-    await log.fill(1);
-    expect(log.broker.broker.gauges.relocatedBytes).toBeGreaterThan(relocatedBytes);
-    expect(await log.ask(Op.delayCancel, { id: idOf(2), topic: 'T' })).toEqual({});
-    log.expectTheSameElsewhere();
-    await log.fill(2);
-    const { referenceCounts, cancelled } = log.broker.machine.timers;
-    expect([await log.bodies(), referenceCounts.pack(), cancelled.messages]).toEqual([[3, 6, 4, 5], [], 0]);
-  },
-);
+test.each([1, 2, 3, 4])('timers arrive once, although each later leader fails after %i entries', async (entries) => {
+  const log = new FilledLog();
+  remind(log, 6);
+  await log.fill(5);
+  expect(await log.ask(Op.delayCancel, { id: idOf(1), topic: 'T' })).toEqual({});
+  const { relocatedBytes } = log.broker.broker.gauges;
+  for (let halfDay = 0; halfDay < 11; halfDay++) await log.loseLeadershipAfter(entries, 100 + halfDay);
+  await log.fill(1);
+  expect(log.broker.broker.gauges.relocatedBytes).toBeGreaterThan(relocatedBytes);
+  expect(await log.ask(Op.delayCancel, { id: idOf(2), topic: 'T' })).toEqual({});
+  log.expectTheSameElsewhere();
+  await log.fill(2);
+  const { referenceCounts, cancelled } = log.broker.machine.timers;
+  expect([await log.bodies(), referenceCounts.pack(), cancelled.messages]).toEqual([[3, 6, 4, 5], [], 0]);
+});
