@@ -46,7 +46,7 @@ export class Reservation {
   }
 
   /** @param isSplit only some of its messages are delivered */
-  holdCheckpoint({ id }: Pick<Checkpoint, 'id'>, isSplit = false): void {
+  holdCheckpoint({ id }: Checkpoint, isSplit: boolean): void {
     const { checkpoints } = this.#holdings;
     const key = keyOf(this.queue);
     const ofQueue = checkpoints.get(key) ?? new Map<number, boolean>();
