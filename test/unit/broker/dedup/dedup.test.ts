@@ -23,8 +23,6 @@ class Group {
   readonly harness = BrokerHarness.ready({ T: 2, U: 1 });
   readonly session = this.harness.session();
 
-  constructor() {}
-
   propose(batch: Uint8Array, topic = 'T', queueId = 0): number {
     const request = { oneWay: false, replication: 0, parts: [{ topic, queueId, sizeBytes: batch.length }] };
     return this.harness.request(this.session, Op.sendDeduplicated, request, batch);

@@ -1,6 +1,6 @@
-import { StateLimits } from '../../../../src/broker/limits.ts';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { readU32 } from '../../../../src/base/bytes.ts';
+import { StateLimits } from '../../../../src/broker/limits.ts';
 import { PopQueue } from '../../../../src/broker/pop/state/pop-queue.ts';
 import { WaitingRoom } from '../../../../src/broker/pop/state/waiting-room.ts';
 import { FEATURE_LEVELS, NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';

@@ -1,5 +1,5 @@
-import { MAX_SEND_DELAY_MS } from '../../../../src/base/delay-table.ts';
 import { describe, expect, test } from 'vitest';
+import { MAX_SEND_DELAY_MS } from '../../../../src/base/delay-table.ts';
 import { ERRORS } from '../../../../src/protocol/errors.ts';
 import type { Deferral } from '../../../../src/protocol/half-delay.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
