@@ -44,7 +44,7 @@ export function openRelease(site: Site): void {
     await site.settled(3);
     const password = await adminPasswordOf(site);
     // An upgrade that forgets the choice would skip the step for the clients.
-    expect(await site.refusal(UPGRADE)).toMatch(BOTH_CHOICES);
+    expect(await site.refusal(`${UPGRADE} --reset-values`)).toMatch(BOTH_CHOICES);
 
     const shop = await Load.startAsShop(site, await makeUser(site));
     const before = await anonymous.check();
@@ -54,7 +54,8 @@ export function openRelease(site: Site): void {
     await site.settled(3);
     await expectLoginRequired(site);
     expect(await adminPasswordOf(site)).toBe(password);
-    await site.run(`${UPGRADE} --dry-run=server`);
+    // A release with logins needs no choice.
+    await site.run(`${UPGRADE} --reset-values --dry-run=server`);
     return `without a login: ${before}; with one: ${await shop.check()}`;
   });
 }
