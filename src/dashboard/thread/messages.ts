@@ -6,8 +6,10 @@ import type { LoginOutcome } from '../logins/login-attempts.ts';
 export interface ThreadData extends OwnCluster {
   /** Shown by the brokers as the id of this client. */
   readonly clientId: string;
-  /** SigningKey.originKey. With it, the brokers know the address of the browser: permissions may depend on it. */
+  /** With it, the brokers know the address of the browser: permissions may depend on it. */
   readonly originKey?: string;
+  /** See SessionSettings. */
+  readonly isLocalOnly?: boolean;
   /** Name of the cookie for logins. Missing: there are no users, and the pages are read-only. */
   readonly cookie?: string;
 }

@@ -8,14 +8,14 @@ import { OpenGate } from '../logins/open-gate.ts';
 import { Sessions } from '../logins/sessions.ts';
 import type { LoginNotice, PageHead, ThreadData } from './messages.ts';
 
-const { clientId, originKey, cookie, ...cluster } = workerData as ThreadData;
+const { clientId, originKey, isLocalOnly, cookie, ...cluster } = workerData as ThreadData;
 const broker = new ThreadSide<PageHead, LoginNotice>();
 const brokers = { ...ownBrokers(cluster), clientId };
 
 function createGate(): OpenGate | Sessions {
   if (cookie === undefined) return new OpenGate(brokers, { user: null, isReadOnly: true });
 
-  return new Sessions({ brokers, cookie, originKey }, brokers.io, (outcome, user, address) =>
+  return new Sessions({ brokers, cookie, originKey, isLocalOnly }, brokers.io, (outcome, user, address) =>
     broker.notify({ outcome, user, address }),
   );
 }

@@ -8,10 +8,9 @@ import type { ReportEvent } from '../../metrics/events.ts';
 import { descriptorShares } from '../descriptors.ts';
 import { healthOf, statusOf } from '../monitoring/health.ts';
 import type { ServerMetrics } from '../monitoring/server-metrics.ts';
-import type { BrokerAccess } from '../security/broker-access.ts';
 import { reportRefusedToken } from '../security/refused-token.ts';
 import type { ServerView } from '../server-view.ts';
-import { dashboardOf } from './dashboard.ts';
+import { type AdminKeys, dashboardOf } from './dashboard.ts';
 
 type Settings = NonNullable<AdminStatus['settings']>;
 type Pages = NonNullable<AdminHttpSources['pages']>;
@@ -35,15 +34,15 @@ export async function openAdmin(
   io: Io,
   metrics: ServerMetrics,
   settings: Settings,
-  access: Pick<BrokerAccess, 'adminToken' | 'options'>,
+  keys: AdminKeys,
   event: ReportEvent,
 ): Promise<Listener> {
   const startedMs = io.clock.monotonicMs();
   const proxies = new TrustedProxies(config.trustedProxies === '' ? [] : config.trustedProxies.split(','));
-  const dashboard = dashboardOf(config, io.clock, access, proxies, event);
+  const dashboard = dashboardOf(config, io.clock, keys, proxies, event);
   const sources: AdminHttpSources = {
     scheduler: io.scheduler,
-    token: access.adminToken,
+    token: keys.adminToken,
     onTokenRefused: (request) => reportRefusedToken(remoteAddressOf(request.socket), request.headers, proxies, event),
     hostNames: [config.advertisedHost, ...config.adminHosts.split(',')],
     health: healthOf(server),

@@ -4,6 +4,7 @@ import { Sessions } from '../../../src/dashboard/logins/sessions.ts';
 import { sourcesOf } from '../../../src/dashboard/sources.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import { ManualClock } from '../../tools/support/manual-clock.ts';
+import { SeededRandom } from '../../tools/support/scripted-broker.ts';
 import { FakeCluster } from './fake-cluster.ts';
 
 const MINUTE_MS = 60_000;
@@ -64,6 +65,12 @@ test('a session ends after an hour without a request, and after 12 hours in any 
   await clock.run(30 * MINUTE_MS);
   expect(() => userOf(used)).toThrow('Log in');
   expect(open).toEqual([]);
+});
+
+test('a browser on another machine cannot log in if the brokers would not learn its address', async () => {
+  const settings = { brokers: { endpoints: [], clientId: 'dashboard' }, cookie: 'ledgermq-7462', isLocalOnly: true };
+  sessions = new Sessions(settings, { clock, random: new SeededRandom() }, () => undefined);
+  await expect(login('ann')).rejects.toMatchObject({ status: 409, code: 'NO_PERMISSION' });
 });
 
 test('a failed login leaves no connection, and no cookie of another session works', async () => {
