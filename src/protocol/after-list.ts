@@ -56,14 +56,31 @@ function isRun([topic, group, brokerName, idHigh, ownKeyIn = 0]: Run): boolean {
 }
 
 /** @throws Error of any kind if the value is damaged */
-export function decodeAfter(value: string): AfterList {
+function unpackAfter(value: string): { readonly packed: Packed; readonly sizeBytes: number } {
   const json = inflateRawSync(Buffer.from(value.slice(value.indexOf(' ') + 1), 'base64'), {
     maxOutputLength: MAX_JSON_BYTES,
   });
-  const [runsAfterFailures, runs, runOfJob, distances] = JSON.parse(json.toString()) as Packed;
+  const packed = JSON.parse(json.toString()) as Packed;
+  const [, runs, , distances] = packed;
   if (runs.length > MAX_AFTER_JOBS || !runs.every(isRun) || !distances.every(Number.isSafeInteger))
     throw new Error('no list of jobs');
+  return { packed, sizeBytes: json.length };
+}
 
+/** @returns `sizeBytes`: of the inflated list. A damaged one names no topic, and may have had the largest size */
+export function topicsOfAfter(value: string): { readonly topics: readonly string[]; readonly sizeBytes: number } {
+  try {
+    const { packed, sizeBytes } = unpackAfter(value);
+    const [, runs] = packed;
+    return { topics: [...new Set(runs.map(([topic]) => topic))], sizeBytes };
+  } catch {
+    return { topics: [], sizeBytes: MAX_JSON_BYTES };
+  }
+}
+
+/** @throws Error of any kind if the value is damaged */
+export function decodeAfter(value: string): AfterList {
+  const [runsAfterFailures, runs, runOfJob, distances] = unpackAfter(value).packed;
   const lows = runs.map(() => 0);
   const jobs = runOfJob.slice(0, MAX_AFTER_JOBS).map((number, at): EarlierJob => {
     const [topic, group, brokerName, high, ownKeyIn] = runs[number] as Run;

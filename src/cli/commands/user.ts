@@ -1,5 +1,5 @@
 import { type Command, InvalidArgumentError, Option } from 'commander';
-import { denialWarning, type User, withPermissions } from '../../client/admin/user-records.ts';
+import { type User, withPermissions } from '../../client/admin/user-records.ts';
 import {
   entryOf,
   type PermissionEntry,
@@ -166,11 +166,6 @@ function added(context: Context, { allow = [], deny = [], from: sources = [] }: 
   ];
 }
 
-function warnOfDenials(context: Context, permissions: readonly Permission[]): void {
-  const warning = denialWarning(permissions);
-  if (warning !== null) note(context, `warning: ${warning}`);
-}
-
 function recordOf({ type, dnsName }: RecordFlags): UserChange {
   return { ...(type === undefined ? {} : { type }), ...(dnsName === undefined ? {} : { dnsNames: dnsName }) };
 }
@@ -188,7 +183,6 @@ async function create(context: Context, name: string, flags: RecordFlags): Promi
     ...(given === null ? {} : { password: given.password, rocketmqClients }),
   };
   const outcome = await asked(context, flags, (users) => users.create(name, definition));
-  warnOfDenials(context, permissions);
   report(context, flags, name, 'created', outcome, given?.isGenerated === true ? given.password : null);
 }
 
@@ -240,17 +234,14 @@ async function change(context: Context, name: string, flags: UpdateFlags): Promi
     );
   }
   const isEnabled = enable === true || disable === true ? { enabled: enable === true } : {};
-  let stored: readonly Permission[] = [];
   const outcome = await asked(context, flags, (users) =>
     users.update(name, ({ permissions }) => {
       const missing = revoke.find((resource) => !permissions.some((entry) => entry.resource === resource));
       if (missing !== undefined) throw usageError(`--revoke: ${name} has no entry for ${missing}`);
       const left = permissions.filter(({ resource }) => !revoke.includes(resource));
-      stored = withPermissions(left, entries);
-      return { ...recordOf(flags), ...isEnabled, permissions: stored };
+      return { ...recordOf(flags), ...isEnabled, permissions: withPermissions(left, entries) };
     }),
   );
-  if (entries.length + revoke.length > 0) warnOfDenials(context, stored);
   report(context, flags, name, changesRecord ? 'updated' : 'sent', outcome, null);
 }
 

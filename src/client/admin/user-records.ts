@@ -13,9 +13,6 @@ import { LedgerError } from '../../protocol/errors.ts';
 import type { ListedUser } from '../../protocol/operations/users.ts';
 import type { GroupAnswer } from './every-group.ts';
 
-/** Only `Group:*` and `*` match this name. */
-const ANY_GROUP = '';
-
 /** A user, as administrators see it. */
 export interface User
   extends Pick<UserRecord, 'name' | 'version' | 'type' | 'enabled' | 'deleted' | 'dnsNames' | 'permissions'> {
@@ -97,33 +94,6 @@ export function explain(user: User, { resource, action, from }: Question): Expla
       : new PermissionRules(user.permissions).verdict(kind, name, needed, addressOf(from));
   if (by === null) return { allowed, by, reason: `no entry matches ${asked}${fullNameHint(kind, name, actions)}` };
   return { allowed, by, reason: `this entry decides about ${asked}` };
-}
-
-/**
- * Retries and dead letters belong to their consumer group. Any group may read a denied topic one day, so denying some
- * groups is no remedy.
- * @returns null unless the entries deny reading a topic, and allow Sub on all groups or on the group that is named like
- * the topic
- */
-export function denialWarning(entries: readonly Permission[]): string | null {
-  // A grant counts from wherever it applies, and a denial only if it applies everywhere.
-  const widest = entries.filter(({ effect, sources }) => effect === 'Allow' || sources.length === 0);
-  const rules = new PermissionRules(widest.map((entry) => ({ ...entry, sources: [] })));
-
-  for (const { effect, resource, actions } of entries) {
-    const isReading = actions.includes('Sub') || actions.includes('All');
-    if (effect !== 'Deny' || !resource.startsWith('Topic:') || !isReading) continue;
-
-    const ownGroup = resource.slice('Topic:'.length).replace('*', '');
-    const grant = [ANY_GROUP, ownGroup]
-      .map((group) => rules.verdict('Group', group, 'Sub', ''))
-      .find(({ allowed }) => allowed)?.by;
-    if (grant === undefined || grant === null) continue;
-
-    const cause = `although ${resource} is denied, "${showPermission(grant)}" shows its retries and dead letters`;
-    return `${cause}, which belong to consumer groups. Revoke it, and allow Sub only on the user's own groups, like 'Sub Group:PREFIX*'`;
-  }
-  return null;
 }
 
 /** The verdict for every address. @throws LedgerError BAD_REQUEST if there are several */

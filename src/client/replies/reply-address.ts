@@ -1,7 +1,6 @@
 import { LedgerError } from '../../protocol/errors.ts';
-import { MAX_TOPIC_CHARACTERS } from '../../protocol/names.ts';
+import { MAX_TOPIC_CHARACTERS, REPLIES_SUFFIX } from '../../protocol/names.ts';
 
-const SUFFIX = '-replies';
 const ADDRESS = /^([0-9a-z]{1,32}) (\d{1,16}) (\d{1,5}) (.{1,255})$/;
 
 /**
@@ -19,8 +18,8 @@ export interface ReplyAddress {
 
 /** @throws LedgerError BAD_NAME */
 export function replyTopicOf(topic: string): string {
-  const maxCharacters = MAX_TOPIC_CHARACTERS - SUFFIX.length;
-  if (topic.length <= maxCharacters) return topic + SUFFIX;
+  const maxCharacters = MAX_TOPIC_CHARACTERS - REPLIES_SUFFIX.length;
+  if (topic.length <= maxCharacters) return topic + REPLIES_SUFFIX;
   throw new LedgerError(
     'BAD_NAME',
     `the topic name has ${topic.length} characters; with requests, at most ${maxCharacters} are allowed`,

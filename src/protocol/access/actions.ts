@@ -1,4 +1,4 @@
-import { DLQ_TOPIC_PREFIX, isDlqTopic, isRetryTopic, RETRY_TOPIC_PREFIX } from '../names.ts';
+import { ownerOfTopic } from '../names.ts';
 
 /** RocketMQ's actions. A user needs one of them on a resource for each request. */
 export const ACTIONS = ['Pub', 'Sub', 'Create', 'Update', 'Delete', 'Get', 'List'] as const;
@@ -63,8 +63,7 @@ export function needsOf(needs: Needs<never>, request: unknown): readonly Need[] 
   const found: Need[] = [];
   if (topic !== undefined) found.push(onTopic(named.topic as string, topic));
   if (topics !== undefined) for (const each of named.topics as readonly string[]) found.push(onTopic(each, topics));
-  if (group !== undefined && named.group !== '')
-    found.push({ kind: 'Group', name: named.group as string, actions: bitsOf(group) });
+  if (group !== undefined && named.group !== '') found.push(onGroup(named.group as string, group));
   if (cluster !== undefined) found.push({ kind: 'Cluster', name: '*', actions: bitsOf(cluster) });
   return found;
 }
@@ -72,10 +71,19 @@ export function needsOf(needs: Needs<never>, request: unknown): readonly Need[] 
 const PUB = bitsOf('Pub');
 const SUB = bitsOf('Sub');
 
-/** Retry and dead-letter topics belong to their consumer group: reading and writing them needs Sub on the group. */
+export const onGroup = (group: string, actions: Actions): Need => ({
+  kind: 'Group',
+  name: group,
+  actions: bitsOf(actions),
+});
+
+/**
+ * Retry and dead-letter topics belong to their consumer group: reading and writing them needs Sub on the group. Brokers
+ * also check the topics from which their messages come.
+ */
 export function onTopic(topic: string, actions: Actions): Need {
   const bits = bitsOf(actions);
-  if (!isRetryTopic(topic) && !isDlqTopic(topic)) return { kind: 'Topic', name: topic, actions: bits };
-  const prefix = isRetryTopic(topic) ? RETRY_TOPIC_PREFIX : DLQ_TOPIC_PREFIX;
-  return { kind: 'Group', name: topic.slice(prefix.length), actions: (bits & PUB) === 0 ? bits : (bits & ~PUB) | SUB };
+  const group = ownerOfTopic(topic);
+  if (group === null) return { kind: 'Topic', name: topic, actions: bits };
+  return { kind: 'Group', name: group, actions: (bits & PUB) === 0 ? bits : (bits & ~PUB) | SUB };
 }

@@ -1,6 +1,7 @@
 import { messageOffset } from '../offset-fields.ts';
 import { bool, list, map, oneOf, optional, text, u16, u53, type Value } from '../schema.ts';
 import { empty } from './connection.ts';
+import { OFFSET_ACTIONS } from './offsets.ts';
 import { name, operation } from './operation.ts';
 
 /** In place of a topic: all topics without a policy of their own. */
@@ -102,7 +103,7 @@ export const dropsClear = operation(133, {
   response: empty,
 });
 export const groupForget = operation(134, {
-  needs: { group: 'Delete' },
+  needs: { topic: OFFSET_ACTIONS, group: 'Delete' },
   answeredBy: 'leader',
   isRemembered: true,
   request: map({ group: name, topic: name }),

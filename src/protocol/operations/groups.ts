@@ -19,6 +19,7 @@ import {
 import { empty } from './connection.ts';
 import { namedTags } from './diagnosis.ts';
 import { controlsNotice } from './group-controls.ts';
+import { needsOfOffsets, OFFSET_ACTIONS } from './offsets.ts';
 import { name, operation } from './operation.ts';
 import { popDescription } from './pops.ts';
 import { handoverWait } from './seals.ts';
@@ -153,7 +154,11 @@ const groupReleaseRequest = map({
 });
 export type GroupReleaseRequest = Value<typeof groupReleaseRequest>;
 export const groupRelease = operation(16, {
-  needs: { group: 'Sub' },
+  needs: ({ group, queues }: GroupReleaseRequest) =>
+    needsOfOffsets(
+      group,
+      queues.filter(({ offset }) => offset >= 0),
+    ),
   answeredBy: 'leader',
   isRemembered: true,
   request: groupReleaseRequest,
@@ -173,7 +178,7 @@ export const groupLeave = operation(17, {
  * not moved.
  */
 export const groupIsolate = operation(19, {
-  needs: { group: 'Sub' },
+  needs: { topic: 'Sub', group: 'Sub' },
   answeredBy: 'leader',
   request: map({
     group: name,
@@ -311,7 +316,7 @@ export const groupDescribe = operation(35, {
 
 /** The response has the previous committed offset; −1 = none. */
 export const groupResetOffset = operation(36, {
-  needs: { group: 'Update' },
+  needs: { topic: OFFSET_ACTIONS, group: 'Update' },
   answeredBy: 'leader',
   isRemembered: true,
   request: map({ group: name, topic: name, queueId: u16, offset: boundaryOffset }),

@@ -1,25 +1,36 @@
+import { type Need, needsOf } from '../access/actions.ts';
 import { itemCauses } from '../item-errors.ts';
 import { boundaryOffset, boundaryOffsetOrNone } from '../offset-fields.ts';
-import { bool, list, map, optional, u16, u53 } from '../schema.ts';
+import { bool, list, map, optional, u16, u53, type Value } from '../schema.ts';
 import { name, operation } from './operation.ts';
 
 /** Maximum number of offsets in one request. */
 export const MAX_OFFSETS_PER_COMMIT = 10_000;
 
+/** An offset decides which messages of a topic its group gets, and which ones retention keeps. */
+export const OFFSET_ACTIONS = ['Sub', 'Update'] as const;
+
+/** What a consumer needs to store its group's offsets in these queues. */
+export function needsOfOffsets(group: string, queues: readonly { readonly topic: string }[]): readonly Need[] {
+  const topics = [...new Set(queues.map(({ topic }) => topic))];
+  return needsOf({ group: 'Sub', topics: OFFSET_ACTIONS }, { group, topics });
+}
+
+const commitRequest = map({
+  group: name,
+  /** Empty for a plain commit without fencing, allowed only while the group has no members. */
+  member: name,
+  epoch: u53,
+  offsets: list(map({ topic: name, queueId: u16, offset: boundaryOffset })),
+  /** An offset below the stored one replaces it, as RocketMQ's classic clients expect. That needs feature level 9. */
+  rewinds: optional(bool),
+});
 export const offsetCommit = operation(12, {
-  needs: { group: 'Sub' },
+  needs: ({ group, offsets }: Value<typeof commitRequest>) => needsOfOffsets(group, offsets),
   answeredBy: 'leader',
   movesMessages: true,
   isRemembered: true,
-  request: map({
-    group: name,
-    /** Empty for a plain commit without fencing, allowed only while the group has no members. */
-    member: name,
-    epoch: u53,
-    offsets: list(map({ topic: name, queueId: u16, offset: boundaryOffset })),
-    /** An offset below the stored one replaces it, as RocketMQ's classic clients expect. That needs feature level 9. */
-    rewinds: optional(bool),
-  }),
+  request: commitRequest,
   /** One error number for each offset, in order. */
   response: map({ errors: list(u16), causes: itemCauses }),
 });

@@ -48,13 +48,13 @@ describe('dead jobs, with users and TLS', SLOW, () => {
     expect((await broker.client.admin().backlog('mails', 'mails')).lag).toBe(3);
   });
 
-  test('a retry needs Pub on the topic and Sub on the group, and a key only Pub', async () => {
+  test('a retry needs Pub and Sub on the topic and Sub on the group, and a key only Pub', async () => {
     const { ids } = await withLetters('hooks', 'a');
     const admin = broker.client.admin();
-    const as = async (user: string, topic: 'Pub' | 'Sub', group: 'Sub' | 'Get'): Promise<LedgerClient> => {
+    const as = async (user: string, topic: string, group: 'Sub' | 'Get'): Promise<LedgerClient> => {
       const credentials = { user, password: 'a long password' };
       const permissions = [
-        { resource: 'Topic:hooks', actions: [topic] },
+        { resource: 'Topic:hooks', actions: topic.split(',') },
         { resource: 'Group:hooks', actions: [group] },
       ];
       await admin.users().create(user, { password: credentials.password, permissions });
@@ -67,7 +67,7 @@ describe('dead jobs, with users and TLS', SLOW, () => {
     };
     await using sender = await as('sender', 'Pub', 'Get');
     await using worker = await as('worker', 'Sub', 'Sub');
-    await using both = await as('both', 'Pub', 'Sub');
+    await using both = await as('both', 'Pub,Sub', 'Sub');
     const [id = ''] = ids;
     const letter = await admin.deadLetters('hooks').get(id);
     const denied = { code: 'NO_PERMISSION' };

@@ -32,7 +32,7 @@ const USERS = {
   sales: [allow('All', `Topic:${SALES}*`), SALES_GROUPS],
   /** May do everything with every other topic, and look at everything else. */
   analyst: [allow('All', 'Topic:*'), allow('Get,List', '*'), SALES_GROUPS, DENIAL],
-  /** The same, and has the payroll's consumer groups, too. */
+  /** The same, and has a wildcard for all consumer groups. */
   operator: [allow('All', 'Topic:*'), allow('All', 'Group:*'), allow('Get,List', '*'), DENIAL],
 };
 export type UserName = keyof typeof USERS | 'admin';

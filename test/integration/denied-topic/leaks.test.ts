@@ -7,14 +7,14 @@
  */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { ClientCore } from '../../../src/client/client-core.ts';
+import { Op } from '../../../src/protocol/operations.ts';
 import { commands } from './channels/commands.ts';
 import { dashboard } from './channels/dashboard.ts';
 import { grpc } from './channels/grpc.ts';
 import { http } from './channels/http.ts';
 import { native } from './channels/native.ts';
 import { remoting } from './channels/remoting.ts';
-import { Company, SALES, type UserName } from './company.ts';
-import { placeOf } from './markers.ts';
+import { BROKER_NAMES, Company, SALES, type UserName } from './company.ts';
 import { canBeLookedUp, Payroll } from './payroll.ts';
 import { groupState, readers, topicState } from './payroll-state.ts';
 import { type Channel, type Findings, type Kind, namesOf, sweep } from './sweep.ts';
@@ -42,12 +42,7 @@ afterAll(() => {
 async function sweepAs(user: UserName, name: string, channel: Channel, kinds: readonly Kind[]): Promise<Findings> {
   const isOwner = user === 'payroll';
   const secrets = isOwner ? payroll.secrets.filter(canBeLookedUp) : payroll.secrets;
-  const targets = new Targets(
-    spots,
-    secrets,
-    `${isOwner ? user : SALES}-${user}-${name}`,
-    isOwner || user === 'operator',
-  );
+  const targets = new Targets(spots, secrets, `${isOwner ? user : SALES}-${user}-${name}`, isOwner);
 
   const core = company.core(user);
   for (const request of namesOf(channel, 'consumes')) await rewind(core, targets.groupFor(request), spots);
@@ -87,10 +82,11 @@ describe.each(CHANNELS)('%s', (name, channel) => {
   test.each([
     ["another team's prefix", 'sales'],
     ['wildcards and a denial', 'analyst'],
+    ['all consumer groups, too,', 'operator'],
   ] as const)('a user with %s sees nothing of it, and changes nothing', async (_rights, user) => {
     const state = async () => ({
       ...(await topicState(admin)),
-      ...(await groupState(admin, payroll.secrets)),
+      ...(await groupState(admin, payroll.secrets, user === 'operator')),
       readers: await readers(admin),
     });
     const before = await state();
@@ -106,27 +102,16 @@ describe.each(CHANNELS)('%s', (name, channel) => {
   });
 });
 
-describe("a user who is denied the topics, but has the payroll's consumer groups", () => {
-  const FAILED = ['deadJob', 'deadMessage', 'dueRetry'];
-  const otherMarkers = (findings: Findings): string[] =>
-    markersOf(findings).filter((found) => !FAILED.includes(placeOf(found)));
+test('a search by id does not name the topic', async () => {
+  const analyst = company.core('analyst');
+  const answers = new Set<string>();
+  for (const brokerName of BROKER_NAMES) {
+    for (const { id } of payroll.secrets) {
+      const asked = analyst.askLeader(brokerName, Op.messageGet, { id, topic: '', queueId: 0, offset: 0 });
+      answers.add(await asked.then(JSON.stringify, String));
+    }
+  }
 
-  test.each(Object.entries({ native, remoting }))(
-    'sees their dead letters and due retries, and nothing else: %s',
-    async (name, channel) => {
-      const findings = await sweepAs('operator', name, channel, ['reads', 'consumes']);
-      expect(new Set(markersOf(findings).map(placeOf))).toEqual(new Set(FAILED));
-    },
-  );
-
-  test('sees no more on the dashboard', async () => {
-    expect(otherMarkers(await sweepAs('operator', 'dashboard', dashboard, ['reads']))).toEqual([]);
-  });
-
-  // It comes last, because it deletes the groups.
-  test('changes nothing that belongs to the topics', async () => {
-    const before = await topicState(admin);
-    expect(otherMarkers(await sweepAs('operator', 'native', native, ['changes', 'consumes', 'reads']))).toEqual([]);
-    expect(await topicState(admin)).toEqual(before);
-  });
+  expect([...answers].filter((answer) => answer.includes('payroll'))).toEqual([]);
+  expect([...answers].join()).toContain('no permission');
 });

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { ACTIONS } from '../../../../src/protocol/access/actions.ts';
+import { OFFSET_ACTIONS } from '../../../../src/protocol/operations/offsets.ts';
 import {
   isSend,
   OPERATIONS,
@@ -64,8 +64,7 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
   jobRetriesRun: [['Pub Topic:t', 'Sub Group:g']],
   jobRemoveAll: [['Pub Topic:t', 'Sub Group:g']],
   pull: SUB_BOTH,
-  // The samples are the group's first offsets.
-  offsetCommit: ACTIONS.map((action) => ['Sub Group:g', `${action} Topic:t`]),
+  offsetCommit: OFFSET_ACTIONS.map((action) => ['Sub Group:g', `${action} Topic:t`]),
   offsetFetch: [['Sub Group:g']],
   groupJoin: SUB_BOTH,
   groupHeartbeat: [['Sub Group:g']],
@@ -73,7 +72,7 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
   groupMembers: [['Sub Group:g'], ['Get Group:g']],
   groupLock: SUB_BOTH,
   groupUnlock: [['Sub Group:g']],
-  groupIsolate: [['Sub Group:g']],
+  groupIsolate: SUB_BOTH,
   groupLeave: [['Sub Group:g']],
   queueRange: [['Sub Topic:t'], ['Get Topic:t']],
   topicCreate: [['Create Topic:t']],
@@ -90,7 +89,7 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
   groupList: 'login',
   groupDescribe: SEE_GROUP,
   groupLag: SEE_GROUP,
-  groupResetOffset: ACTIONS.map((action) => ['Update Group:g', `${action} Topic:t`]),
+  groupResetOffset: OFFSET_ACTIONS.map((action) => ['Update Group:g', `${action} Topic:t`]),
   groupDelete: [['Delete Group:g']],
   messageGet: [['Sub Topic:t']],
   messageQuery: [['Sub Topic:t']],
@@ -164,7 +163,7 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
   backlogPolicyList: [['Get Cluster:*']],
   dropList: 'login',
   dropsClear: [['Update Group:g']],
-  groupForget: [['Delete Group:g']],
+  groupForget: OFFSET_ACTIONS.map((action) => ['Delete Group:g', `${action} Topic:t`]),
   deadLettersPurge: [['Delete Group:g']],
   userPut: 'super',
   userList: 'super',

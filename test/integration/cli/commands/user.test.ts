@@ -92,19 +92,6 @@ describe('ledgermq user', () => {
     expect(stderr).toMatch(/'Sub Topic:rmq_sys_wheel_timer', which no wildcard gives\n$/);
   });
 
-  test('Sub on all groups beside a denied topic gets a warning, until the user has only its own groups', async () => {
-    const warning = /^warning: .*"Allow All \*".*dead letters.*'Sub Group:PREFIX\*'\n$/;
-    const warned = { exit: 0, stderr: expect.stringMatching(warning) };
-    expect(await user(['create', 'auditor', '--allow', 'All *', '--deny', 'All Topic:payroll*'])).toMatchObject(warned);
-    // A group of another name may read the topic.
-    expect(await user(['update', 'auditor', '--deny', 'All Group:payroll*'])).toMatchObject(warned);
-    await json('update', 'auditor', '--revoke', '*', '--allow', 'Sub Topic:*', '--allow', 'Sub Group:auditor*');
-
-    await json('create', 'reader', '--allow', 'All *', '--deny', 'Pub Topic:payroll*');
-    await json('create', 'exporter', '--allow', 'Sub *', '--deny', 'All Topic:payroll*', '--deny', 'Sub Group:*');
-    for (const name of ['auditor', 'reader', 'exporter']) await json('delete', name);
-  });
-
   test('a password comes from a file or from standard input, and is never printed', async () => {
     const file = join(tempDisk().directory, 'password');
     writeFileSync(file, '\uFEFFcorrect horse\r\n');

@@ -42,6 +42,10 @@ const transaction = (t: Target) => ({
 const schedule = (t: Target) => ({ ...topic(t), name: SCHEDULE });
 const queues = (t: Target) => ({ ...group(t), ...MEMBER, queues: [{ ...queue(t), epoch: 0, offset: t.offset + 1 }] });
 const asMember = (t: Target) => ({ group: `${t.group}-members`, ...MEMBER, joins: true });
+const limitOf = (op: typeof Op.groupLimit | typeof Op.groupFairLimit) => (t: Target) => ({
+  ...group(t),
+  limit: { ...REQUESTS[op].limit, topic: t.topic },
+});
 const letters = (t: Target) => ({ ...group(t), offsets: [0] });
 const pull = (t: Target) => ({ ...spot(t), ...MEMBER, maxBytes: 2 ** 20, maxMessages: 100, tagHashes: [] });
 
@@ -195,8 +199,8 @@ const CHANGES = {
   groupPause: changes(group),
   groupResume: changes(group),
   groupBackOff: changes(group),
-  groupLimit: changes(group),
-  groupFairLimit: changes(group),
+  groupLimit: changes(limitOf(Op.groupLimit)),
+  groupFairLimit: changes(limitOf(Op.groupFairLimit)),
   groupFair: changes(both),
   groupForget: changes(both),
   groupDelete: changes(group),

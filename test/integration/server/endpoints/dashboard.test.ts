@@ -177,10 +177,9 @@ async function secured(
   settings: Readonly<Record<string, string>> = {},
 ): Promise<{ broker: OneBroker; page: Page; client: LedgerClient }> {
   const broker = await OneBroker.start((directory) => {
-    const [adminPasswordFile, signingKeyFile] = [join(directory, 'password'), join(directory, 'key')];
+    const adminPasswordFile = join(directory, 'password');
     writeFileSync(adminPasswordFile, 'top secret');
-    writeFileSync(signingKeyFile, 'k'.repeat(64));
-    return { clientAccess: 'enforce', adminPasswordFile, signingKeyFile, ...settings };
+    return { clientAccess: 'enforce', adminPasswordFile, ...settings };
   });
   const client = new LedgerClient({
     endpoints: broker.endpoint,
@@ -195,6 +194,21 @@ async function secured(
 
 const sessionOf = async (page: Page, user: string, password: string): Promise<string> =>
   (await page.post('login', { user, password })).cookie?.split(';')[0] ?? '';
+
+test("permissions apply to the browser's address without a signing key", async () => {
+  const { page, client } = await secured({ trustedProxies: '127.0.0.0/8' });
+  await client.admin().createTopic('orders', { queues: 1 });
+  const permissions = [{ resource: 'Topic:*', actions: ['Sub'], sources: ['127.0.0.0/8', '198.51.100.7'] }];
+  await client.admin().users().create('ann', { password: 'anns', permissions });
+
+  const topicsAt = async (browser: string): Promise<unknown> => {
+    const proxied = { 'x-forwarded-for': browser, 'x-forwarded-proto': 'https' };
+    const { cookie } = await page.post('login', { user: 'ann', password: 'anns' }, '', proxied);
+    return (await page.ask('topics', { headers: { ...proxied, cookie: cookie?.split(';')[0] ?? '' } })).json;
+  };
+  expect(await topicsAt('198.51.100.7')).toMatchObject({ total: 1 });
+  expect(await topicsAt('203.0.113.9')).toMatchObject({ total: 0 });
+});
 
 test('behind a trusted proxy, failed logins keep out one user at one browser', async () => {
   const { broker, page, client } = await secured({ trustedProxies: '127.0.0.0/8' });
@@ -245,7 +259,10 @@ test('a replay into a forbidden topic names the missing permission', async () =>
   await client.producer().send({ topic: 'orders', body: 'poison' });
   const [popped] = await pops.pop(1, 30_000);
   await popped?.deadLetter();
-  const permissions = [{ resource: 'Group:billing', actions: ['All'] }];
+  const permissions = [
+    { resource: 'Group:billing', actions: ['All'] },
+    { resource: 'Topic:orders', actions: ['Sub'] },
+  ];
   await client.admin().users().create('ann', { password: 'anns', permissions });
   const cookie = await sessionOf(page, 'ann', 'anns');
   const request = { group: 'billing', letters: [{ brokerName: 'a', offset: 0, replays: 0 }] };
@@ -267,7 +284,7 @@ test('a replay into a forbidden topic names the missing permission', async () =>
     await expect(client.admin().deadLetters('billing').replay(letter, { topic })).rejects.toMatchObject({
       code: 'BAD_NAME',
     });
-  expect((await page.ask('messages?topic=orders', { headers: { cookie } })).json['message']).toContain(
+  expect((await page.ask('messages?topic=payments', { headers: { cookie } })).json['message']).toContain(
     'has no permission',
   );
 }, 60_000);

@@ -1,0 +1,84 @@
+import type { Origin } from '../access/group-access.ts';
+import type { BrokerContext } from '../context.ts';
+import type { Reader } from '../pull/reader.ts';
+import { MessageReferences } from '../references/message-references.ts';
+import type { QueueState } from '../topics/state/topics.ts';
+
+/** What is known of one queue. */
+interface Seen {
+  /** The messages before this offset are read. */
+  end: number;
+  /** By the id of an origin: the offset of its last message. */
+  readonly lastOffsets: Map<number, number>;
+  /** Requests read one after the other, so that each continues where the last has stopped. */
+  reading: Promise<void>;
+}
+
+/**
+ * Finds the topics to which retries and dead letters were sent. Only their references in the log tell that: a dead
+ * letter outlasts the offsets of its group, and the group itself.
+ */
+export class LetterOrigins {
+  readonly #context: BrokerContext;
+  readonly #reader: Reader;
+  readonly #seen = new WeakMap<QueueState, Seen>();
+
+  constructor(context: BrokerContext, reader: Reader) {
+    this.#context = context;
+    this.#reader = reader;
+  }
+
+  /**
+   * @returns the origins by offset, without the offsets that have no message
+   * @throws LedgerError REPAIRING, OFFSET_OUT_OF_RANGE
+   */
+  async at(topic: string, offsets: readonly number[]): Promise<Map<number, Origin>> {
+    const origins = new Map<number, Origin>();
+    const queue = this.#queueOf(topic);
+    if (queue === undefined) return origins;
+
+    const { scheduler } = this.#context;
+    const references = new MessageReferences(queue, this.#reader);
+    for (const offset of offsets) {
+      if (scheduler.shouldYield()) await scheduler.pause('request');
+      const reference = await references.of(offset);
+      if (reference !== null) origins.set(offset, this.#nameOf(reference.originTopicId));
+    }
+    return origins;
+  }
+
+  /** @returns the origins of all messages in the topic @throws as at() */
+  async all(topic: string): Promise<Origin[]> {
+    const queue = this.#queueOf(topic);
+    if (queue === undefined) return [];
+
+    const seen = this.#seen.get(queue) ?? { end: 0, lastOffsets: new Map(), reading: Promise.resolve() };
+    this.#seen.set(queue, seen);
+    const readOn = (): Promise<void> => this.#readOn(queue, seen);
+    seen.reading = seen.reading.then(readOn, readOn);
+    await seen.reading;
+
+    return [...seen.lastOffsets].flatMap(([id, offset]) => (offset >= queue.minOffset ? [this.#nameOf(id)] : []));
+  }
+
+  async #readOn(queue: QueueState, seen: Seen): Promise<void> {
+    const { scheduler } = this.#context;
+    const { nextOffset } = queue;
+    const references = new MessageReferences(queue, this.#reader);
+    while (Math.max(seen.end, queue.minOffset) < nextOffset) {
+      if (scheduler.shouldYield()) await scheduler.pause('request');
+      const offset = Math.max(seen.end, queue.minOffset);
+      const reference = await references.of(offset, nextOffset - offset);
+      seen.end = offset + (reference?.count ?? 1);
+      if (reference !== null) seen.lastOffsets.set(reference.originTopicId, seen.end - 1);
+    }
+  }
+
+  #nameOf(topicId: number): Origin {
+    return this.#context.state.topics.withId(topicId)?.name;
+  }
+
+  #queueOf(topic: string): QueueState | undefined {
+    return this.#context.state.topics.named(topic)?.queues[0];
+  }
+}
