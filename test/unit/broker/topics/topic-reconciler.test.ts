@@ -235,7 +235,7 @@ describe('topics over several broker groups', () => {
   );
 
   test('an update that comes late, behind two others or behind the deletion, is refused: not taken for done, and no topic comes back', async () => {
-    const { topics, port, group } = cluster(3);
+    const { topics, port, group } = cluster();
     /** An operator whose change is sent after the others are done. */
     const late = async (others: () => Promise<unknown>): Promise<readonly string[]> => {
       const slow: TopicPort = {
@@ -366,7 +366,7 @@ describe('topics over several broker groups', () => {
 
   // Otherwise it publishes the topic from its own saved state, and the deletion from the leader's.
   test.each(['moved', 'deleted'])('a replica that was away while a topic was %s says so, and no more', async (what) => {
-    const { topics, group, vine, placementOf, pass } = cluster(5);
+    const { topics, group, vine, placementOf, pass } = cluster();
     await topics.create('T', wanted, ['a']);
     const { machine } = group('a');
     const before = machine.snapshot();
