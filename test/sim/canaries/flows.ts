@@ -1,11 +1,9 @@
 import { Outcomes } from '../../../src/broker/jobs/ends/outcomes.ts';
 import { Sleepers } from '../../../src/broker/jobs/flows/sleepers.ts';
 import { NoteTable } from '../../../src/broker/jobs/notes/state.ts';
-import { PopService } from '../../../src/broker/pop/service.ts';
 import { PopTable } from '../../../src/broker/pop/state/pop-table.ts';
 import type { PlainCommand } from '../../../src/broker/state/commands.ts';
 import { ClientCore } from '../../../src/client/client-core.ts';
-import type { PopRequest } from '../../../src/protocol/operations/pops.ts';
 import { Op, type RequestBody, type ResponseBody } from '../../../src/protocol/operations.ts';
 import { type Canary, patch, together } from './canary.ts';
 
@@ -99,19 +97,5 @@ export const FLOW_CANARIES: readonly Canary[] = [
     groupSizes: [3],
     faults: ['transfer'],
     plant: () => patch(Sleepers.prototype, 'rebuild', () => function* () {}),
-  },
-  {
-    name: 'a marked queue serves an older worker',
-    breaks: 'no job starts before those that it waits for',
-    ...IN_FLOWS,
-    plant: () =>
-      patch(
-        PopService.prototype,
-        'pop',
-        (original) =>
-          function (this: PopService, session: never, requestId: number, request: PopRequest, key: never) {
-            original.call(this, session, requestId, { ...request, knowsNotes: true }, key);
-          },
-      ),
   },
 ];

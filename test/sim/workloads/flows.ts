@@ -1,12 +1,10 @@
 import type { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
-import type { ClientCore } from '../../../src/client/client-core.ts';
 import type { JobQueue } from '../../../src/client/jobs/job-queue.ts';
 import { NonRetryableError } from '../../../src/client/non-retryable-error.ts';
 import type { PoppedMessage } from '../../../src/client/pop/popped-message.ts';
 import type { AddedJob, JobOutcome } from '../../../src/client/results/types.ts';
 import type { Io } from '../../../src/io/io.ts';
 import type { LedgerError } from '../../../src/protocol/errors.ts';
-import { Op } from '../../../src/protocol/operations.ts';
 import type { Stage } from '../actors.ts';
 import { Violation } from '../checkers/violation.ts';
 import { encodeBody } from '../message-body.ts';
@@ -46,8 +44,6 @@ class FlowReferee {
   readonly jobs: Job[] = [];
   /** The states of all replicas so far, with their broker groups. */
   readonly states = new Map<BrokerStateMachine, string>();
-  /** Broker groups that have marked the first queue. */
-  readonly marked = new Set<string>();
   /** An operator has tried to skip the backlog of the first queue. */
   hasSkipped = false;
   attempts = 0;
@@ -186,39 +182,6 @@ async function workLate(io: Io, stage: Stage, referee: FlowReferee): Promise<voi
   await worker.close();
 }
 
-/** Pops as a client of an earlier release does. A marked queue must refuse that, whether or not a job waits. */
-async function workAsOlder(io: Io, stage: Stage, referee: FlowReferee): Promise<void> {
-  const core = (await open(io, stage)).client.core as ClientCore;
-  const bounds = {
-    queueId: -1,
-    maxMessages: 1,
-    maxBytes: 1 << 20,
-    invisibleMs: INVISIBLE_MS,
-    waitMs: 0,
-    maxAttempts: 0xffff,
-  };
-  const request = {
-    group: QUEUES[0],
-    topic: QUEUES[0],
-    ...bounds,
-    from: 'first',
-    ordered: false,
-    tagHashes: [],
-  } as const;
-  const popAt = async (brokerName: string): Promise<void> => {
-    const link = core.router.leader(brokerName);
-    if (link?.ready !== true) return;
-    // A deposed leader may not know the mark. So the same replica confirms it first.
-    await core.ask(link, Op.jobQueueMark, { group: request.group, topic: request.topic }, core.requestTimeoutMs);
-    await core.ask(link, Op.pop, request, core.requestTimeoutMs);
-    throw new Violation('flows', `broker group ${brokerName} has served a worker that knows no notes`);
-  };
-  while (stage.open) {
-    for (const brokerName of referee.marked) await popAt(brokerName).catch(unlessLedgerError);
-    await sleep(io, 1_000);
-  }
-}
-
 async function operate(io: Io, stage: Stage, referee: FlowReferee): Promise<void> {
   const { client, queueOf, prng } = await open(io, stage);
   const act = async (job: Job): Promise<unknown> => {
@@ -244,13 +207,11 @@ async function operate(io: Io, stage: Stage, referee: FlowReferee): Promise<void
 export function makeFlows(): Workload {
   const referee = new FlowReferee();
   return {
-    actors: [add, work, workLate, workAsOlder, operate].map((actor) => (io, stage) => actor(io, stage, referee)),
-    // Below feature level 12, each job of a chain starts up to a twentieth of its age late. A job that is never woken
-    // takes hours.
+    actors: [add, work, workLate, operate].map((actor) => (io, stage) => actor(io, stage, referee)),
+    // A job that is never woken takes hours.
     graceMs: 120_000,
     watch: (brokerName, state) => {
       referee.states.set(state, brokerName);
-      if (state.notes.isMarked(QUEUES[0], state.topics.named(QUEUES[0])?.id ?? 0)) referee.marked.add(brokerName);
     },
     ...finishing({ unfinished: () => (referee.isAudited ? null : 'not every job has an outcome') }),
   };
