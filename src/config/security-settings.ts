@@ -19,7 +19,7 @@ export const SECURITY_SETTINGS = {
     kind: 'choice',
     choices: TLS_MODES,
     default: 'off',
-    text: 'TLS on the peer port, between the replicas of a broker group. optional: replicas use it with each peer that supports it. required: always, and gossip that is not encrypted is refused. It needs a peerSecret, but no certificate.',
+    text: 'TLS on the peer port, between the replicas of a broker group. optional: replicas use it with each peer that supports it. required: always. It needs a peerSecret, but no certificate.',
   },
   adminTls: {
     kind: 'choice',

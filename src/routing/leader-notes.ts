@@ -1,7 +1,7 @@
 import { MAX_GROUP_CHARACTERS, MAX_TOPIC_CHARACTERS } from '../protocol/names.ts';
 import type { ByteReader, ByteWriter } from './byte-cursor.ts';
 import { destinationOf, type MemberRow } from './member-table.ts';
-import type { Destination } from './records.ts';
+import type { HostPort } from './records.ts';
 
 /** The numeric fields of each kind of note, in their order in the datagram. A kind is encoded as its position here. */
 const FIELDS = {
@@ -35,8 +35,8 @@ export const NO_LEADER_NOTES: LeaderNotePort = { send: () => undefined, listen: 
 
 interface Ports {
   leaderOf(brokerName: string): MemberRow | undefined;
-  begin(type: 'leaderNote', to: Destination): ByteWriter;
-  send(datagram: ByteWriter, to: Destination): void;
+  begin(type: 'leaderNote'): ByteWriter;
+  send(datagram: ByteWriter, to: HostPort): void;
 }
 
 /** A datagram has one note: its kind (u8), a topic, a consumer group, its numbers (u64), and its ids. */
@@ -57,7 +57,7 @@ export class LeaderNotes implements LeaderNotePort {
     if (leader === undefined) return;
 
     const to = destinationOf(leader);
-    const datagram = this.#ports.begin('leaderNote', to);
+    const datagram = this.#ports.begin('leaderNote');
     datagram.u8(KINDS.indexOf(kind));
     datagram.text(note.topic);
     datagram.text(note.group);

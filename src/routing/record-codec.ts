@@ -17,7 +17,7 @@ import type {
  * brokers that do not know them, and two records are equal if their bytes are equal.
  */
 export const ItemKind = { broker: 1, state: 2, group: 3, topic: 4, fragment: 5, user: 128 } as const;
-/** Items of this kind and above travel only in encrypted datagrams, between brokers that share a secret. */
+/** Items of this kind and above travel only between brokers that share a secret. */
 export const FIRST_CONFIDENTIAL_KIND = 128;
 
 /** Larger records are rejected by their owner. A placement on 100 groups with the longest names fits. */

@@ -1,21 +1,20 @@
 import { describe, expect, test } from 'vitest';
-import { ENCRYPTION_LEVEL, MAX_MEMBERS, type MemberRow } from '../../../src/routing/member-table.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
+import { DatagramCodec, type Opened } from '../../../src/routing/datagram.ts';
+import { MAX_MEMBERS, type MemberRow } from '../../../src/routing/member-table.ts';
 import { encodeBroker } from '../../../src/routing/record-codec.ts';
 import type { HostPort, TopicRecord } from '../../../src/routing/records.ts';
 import { DEAD_RETENTION_MS } from '../../../src/routing/retirement.ts';
 import { seedsOr } from '../../tools/seeds/chosen.ts';
-import { cluster, Node, PORT, percentile, settle, World } from '../../unit/routing/world.ts';
+import { cluster, Node, PORT, percentile, SeededRandom, settle, World } from '../../unit/routing/world.ts';
 
 const sum = (nodes: readonly Node[], count: 'deaths' | 'suspicions' | 'conflicts'): number =>
   nodes.reduce((total, node) => total + node.routing.gossip.counts[count], 0);
 
-/** Brokers of this level sign their datagrams instead of encrypting them. */
-const SIGNING_LEVEL = ENCRYPTION_LEVEL - 1;
-
-function live(count: number, seed: number, loss = 0, featureLevel = ENCRYPTION_LEVEL): { world: World; nodes: Node[] } {
+function live(count: number, seed: number, loss = 0): { world: World; nodes: Node[] } {
   const world = new World(seed);
   world.loss = loss;
-  const nodes = cluster(world, count, { featureLevel });
+  const nodes = cluster(world, count);
   settle(world, nodes);
   return { world, nodes };
 }
@@ -112,8 +111,7 @@ describe('gossip among 30 brokers', () => {
 
   test('no false death in an hour: half with a fifth of the datagrams lost, half with event loops that stand still for 2 s', () => {
     const minutes = 60;
-    // Encryption would take another minute of a busy machine.
-    const { world, nodes } = live(30, 20, 0, SIGNING_LEVEL);
+    const { world, nodes } = live(30, 20);
     for (let elapsedMs = 0; elapsedMs < minutes * 60_000; elapsedMs += 5_000) {
       // One after the other: a whole hour of each takes a minute of a busy machine.
       world.loss = elapsedMs < minutes * 30_000 ? 0.2 : 0;
@@ -126,7 +124,7 @@ describe('gossip among 30 brokers', () => {
     expect(sum(nodes, 'conflicts')).toBe(0);
     // Idle gossip is small: bytes a broker and second, over the whole time.
     expect(world.bytes / 30 / (minutes * 60)).toBeLessThan(4_000);
-  });
+  }, 300_000);
 });
 
 describe('gossip at the bounds', () => {
@@ -372,8 +370,7 @@ describe('routes from gossip', () => {
   });
 
   test('a broker says what it is: at once when that changes, and every 30 s at the latest when nothing does', () => {
-    // Their records can be recognized in datagrams that are only signed.
-    const { world, nodes } = live(6, 33, 0, SIGNING_LEVEL);
+    const { world, nodes } = live(6, 33);
     const [told, ...others] = nodes as [Node, Node, Node, Node, Node, Node];
     const { own } = told.routing.gossip;
     told.routing.publishBroker({ role: 'leader', term: 3, perm: 4, lagging: true, belowReserve: true });
@@ -393,18 +390,23 @@ describe('routes from gossip', () => {
           perm: 4,
           role: 'leader',
           term: 3,
-          featureLevel: SIGNING_LEVEL,
+          featureLevel: NEWEST_FEATURE_LEVEL,
           belowReserve: true,
           lagging: true,
           priority: 0,
         },
       });
     }
+    const codec = new DatagramCodec({ clusterId: 'test', secret: 'secret', random: new SeededRandom(1) });
+    const hasRecord = (datagram: Uint8Array): boolean => {
+      const { body } = codec.open(datagram) as Opened;
+      return Buffer.from(body.bytes(body.left)).includes(Buffer.from(own.bytes));
+    };
     const saidMs = [world.nowMs];
     for (const node of others) {
       const hear = node.onDatagram;
       node.onDatagram = (bytes, host, port) => {
-        if (host === told.host && Buffer.from(bytes).includes(Buffer.from(own.bytes))) saidMs.push(world.nowMs);
+        if (host === told.host && hasRecord(bytes)) saidMs.push(world.nowMs);
         hear?.(bytes, host, port);
       };
     }

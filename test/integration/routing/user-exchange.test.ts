@@ -2,8 +2,6 @@ import { describe, expect, test } from 'vitest';
 import { FEATURE_LEVELS } from '../../../src/broker/settings/state/feature-level.ts';
 import { packUser, type UserRecord } from '../../../src/protocol/access/user.ts';
 import { ByteWriter } from '../../../src/routing/byte-cursor.ts';
-import { DatagramType } from '../../../src/routing/datagram.ts';
-import type { Destination } from '../../../src/routing/records.ts';
 import { UserExchange, type UserExchangePorts } from '../../../src/routing/user-exchange.ts';
 import { seedsOr } from '../../tools/seeds/chosen.ts';
 import { BrokerHarness } from '../../tools/support/fake-broker.ts';
@@ -102,7 +100,7 @@ describe('users in gossip', () => {
         send: (writer: ByteWriter) => summaries.push(writer.written.join()),
       } as unknown as UserExchangePorts);
       exchange.share({ users, accepts: () => true, heard: () => undefined });
-      return { summaries, begin: () => exchange.begin({ readsEncrypted: true } as Destination) };
+      return { summaries, begin: () => exchange.begin({ host: 'b', port: 1 }) };
     };
     const [changed, fresh] = [open(), open()];
     changed.begin();
@@ -120,21 +118,6 @@ describe('users in gossip', () => {
     put(groups, 0, LARGE);
     expect(repaired(groups)).toBe(false);
     expect(records(groups, 'billing')).toEqual([LARGE, undefined, undefined]);
-  });
-
-  test('nothing about users is sent to brokers that only read signed datagrams, and their routes stay equal', () => {
-    const groups = start(5, { featureLevel: FEATURE_LEVELS.v6 });
-    put(groups, 0, LARGE);
-    const types = new Set<number>();
-    const { transmit } = groups.world;
-    groups.world.transmit = (...given) => {
-      // Signed datagrams have their type in the third byte.
-      types.add(given[1][2] as number);
-      transmit.apply(groups.world, given);
-    };
-    expect(repaired(groups)).toBe(false);
-    expect([...types].filter((type) => type >= DatagramType.userSummary)).toEqual([]);
-    expect(types.has(DatagramType.equal)).toBe(true);
   });
 
   test('a group that was down says that it may lack users until it has heard of their deletion', () => {

@@ -5,7 +5,7 @@ import { Fingerprints } from '../../../src/routing/fingerprints.ts';
 import { FakeClock } from '../../tools/support/fake-clock.ts';
 
 const MAX_QUEUED_ROWS = 8_192;
-const PEER = { host: 'b', port: 1, readsEncrypted: false };
+const PEER = { host: 'b', port: 1 };
 
 /** A broker with `rows` rows gets the digest of one that has only these ids. */
 function compared(rows: number, ...ids: number[]) {

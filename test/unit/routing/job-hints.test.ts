@@ -63,7 +63,7 @@ test.each([
   const { secret, hint, idBytes, topic } = { secret: 'secret', hint: 2, idBytes: 16, topic: 'T', ...change };
   const { world, leader, receiver, heard } = twoGroups();
   const codec = new DatagramCodec({ clusterId: 'test', secret, random: world.random });
-  const datagram = codec.begin(DatagramType.jobHints, leader.routing.gossip.own.sender, true);
+  const datagram = codec.begin(DatagramType.jobHints, leader.routing.gossip.own.sender);
   datagram.u8(hint);
   datagram.text(topic);
   datagram.text('g');

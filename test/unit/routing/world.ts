@@ -1,8 +1,8 @@
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
 import type { Clock, Timer } from '../../../src/io/clock.ts';
 import { type DatagramHandler, type DatagramSocket, MAX_DATAGRAM_BYTES } from '../../../src/io/net.ts';
 import type { Random } from '../../../src/io/random.ts';
 import { GossipRouting, type GossipRoutingOptions } from '../../../src/routing/gossip-routing.ts';
-import { ENCRYPTION_LEVEL } from '../../../src/routing/member-table.ts';
 import type { BrokerRecord, HostPort } from '../../../src/routing/records.ts';
 
 const LATENCY_MS = 0.3;
@@ -149,10 +149,8 @@ export interface NodeOptions {
   readonly seeds: readonly HostPort[];
   readonly secret?: string;
   readonly secretAlso?: string;
-  /** Default: one whose brokers read encrypted datagrams. */
+  /** Default: the newest. */
   readonly featureLevel?: number;
-  /** Default: today's. */
-  readonly Routing?: typeof GossipRouting;
 }
 
 /** One broker: a process on a machine of its own, whose name stays and whose address may change. */
@@ -192,7 +190,7 @@ export class Node implements Clock {
     this.stalledUntilMs = 0;
     const world = this.#world;
     const { brokerName, replicaId, seeds, secret = 'secret', secretAlso } = this.options;
-    const { featureLevel = ENCRYPTION_LEVEL, Routing = GossipRouting } = this.options;
+    const { featureLevel = NEWEST_FEATURE_LEVEL } = this.options;
     const own: Omit<BrokerRecord, 'version'> = {
       brokerName,
       replicaId,
@@ -209,7 +207,7 @@ export class Node implements Clock {
       lagging: false,
       priority: 0,
     };
-    const routing = new Routing({
+    const routing = new GossipRouting({
       clock: this,
       random: world.random,
       clusterId: 'test',
