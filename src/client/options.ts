@@ -56,10 +56,6 @@ export interface ClientCredentials {
   readonly user: string;
   /** Without a password, the client logs in with the certificate of the option `tls`. */
   readonly password?: string;
-  /** Former name of `password`. */
-  readonly secret?: string;
-  /** Also uses brokers of releases without users, which check no password. Default false: the login fails there. */
-  readonly ifOffered?: boolean;
 }
 
 /** Options of a LedgerClient. Fields that end in `Ms` are in milliseconds, fields that end in `Bytes` in bytes. */

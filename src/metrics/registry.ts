@@ -141,13 +141,8 @@ export class MetricsRegistry {
     return texts.flat();
   }
 
-  /** The text of a metric, also under its deprecated name. */
-  *#textOf(name: MetricName, series: SeriesList, budget: Budget): Task<Uint8Array[]> {
-    const definition = metricOf(name);
-    const text = yield* metricText(name, definition, series, this.#commonLabels, budget);
-    if (definition.deprecatedName === undefined) return text;
-    const deprecated = { ...definition, help: `Deprecated, use ${name}.` };
-    return text.concat(yield* metricText(definition.deprecatedName, deprecated, series, this.#commonLabels, budget));
+  #textOf(name: MetricName, series: SeriesList, budget: Budget): Task<Uint8Array[]> {
+    return metricText(name, metricOf(name), series, this.#commonLabels, budget);
   }
 
   *#read(name: MetricName, budget: Budget): Task<Reading> {

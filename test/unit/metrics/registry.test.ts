@@ -63,26 +63,6 @@ describe('metrics', () => {
     }
   });
 
-  test('a deprecated name shows the same series, histograms too', async () => {
-    const registry = new MetricsRegistry(identity);
-    const times = new BucketCounts(metricOf('rocketmq_rpc_latency_milliseconds').buckets ?? []);
-    times.observe(4);
-    registry.histogram('rocketmq_rpc_latency_milliseconds', (emit) =>
-      emit(times, 'native', 'send', 'OK', 'false', 'success'),
-    );
-    registry.source('rocketmq_consumer_lag_latency_milliseconds', (emit) =>
-      emit(7, 'billing', 'orders', 'false', 'false'),
-    );
-    const text = pageText(await registry.scrape());
-    for (const name of ['rocketmq_rpc_latency', 'rocketmq_rpc_latency_milliseconds']) {
-      expect(text).toMatch(new RegExp(`^${name}_bucket\\{.*le="5".*\\} 1$`, 'm'));
-      expect(text).toMatch(new RegExp(`^${name}_count\\{.*\\} 1$`, 'm'));
-    }
-    for (const name of ['rocketmq_consumer_lag_latency', 'rocketmq_consumer_lag_latency_milliseconds'])
-      expect(text).toMatch(new RegExp(`^${name}\\{.*consumer_group="billing".*\\} 7$`, 'm'));
-    expect(text).toContain('# HELP rocketmq_rpc_latency Deprecated, use rocketmq_rpc_latency_milliseconds.');
-  });
-
   test('metrics: memory, processor time and event loop come besides', async () => {
     const text = pageText(await new MetricsRegistry(identity, nodeIo()).scrape());
     expect(text).toContain('nodejs_eventloop_lag_p99_seconds');

@@ -72,9 +72,8 @@ async function metrics(root: string): Promise<string[]> {
   );
   const lines = BASE_LABELS.map((label) => `*: label ${label}`);
   for (const name of METRIC_NAMES) {
-    const { type, labels, deprecatedName } = metricOf(name);
-    for (const shown of deprecatedName === undefined ? [name] : [name, deprecatedName])
-      lines.push(`${shown}: ${type}`, ...labels.map((label) => `${shown}: label ${label}`));
+    const { type, labels } = metricOf(name);
+    lines.push(`${name}: ${type}`, ...labels.map((label) => `${name}: label ${label}`));
   }
   return lines;
 }

@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import * as diskRules from '../../../../src/broker/retention/disk-rules.ts';
+import { DiskGuard, NO_PRESSURE } from '../../../../src/broker/retention/disk-guard.ts';
 import type { GroupPort } from '../../../../src/client/admin/every-group.ts';
 import { removeLostGroup } from '../../../../src/client/admin/lost-group.ts';
 import { TopicAdmin } from '../../../../src/client/admin/topic-admin.ts';
@@ -40,7 +40,10 @@ test('full disks take the parcel that is on its way, and no further one', () =>
   inLab(async ({ queue, mortal, move, delayed, sleep }) => {
     await queue.addMany(reminders(1_100));
     await expect(mortal(isDelivery).move('q', 'b')).rejects.toThrow();
-    const full = vi.spyOn(diskRules, 'mustRefuseSends').mockReturnValue(true);
+    const full = vi.spyOn(DiskGuard.prototype, 'check').mockImplementation(async function (this: DiskGuard) {
+      this.refusesSends = true;
+      return NO_PRESSURE;
+    });
     onTestFinished(() => full.mockRestore());
     await sleep(30_000);
 

@@ -60,9 +60,8 @@ describe('metrics of a server', () => {
     const pages = await Promise.all([1, 2, 3].map((id) => group.get(id, '/metrics').then(({ text }) => text)));
     for (const page of pages) {
       const shown = [...page.matchAll(/^# TYPE ((?:rocketmq|ledgermq)_\w+) /gm)].map((match) => match[1]);
-      const deprecated = METRIC_NAMES.flatMap((name) => metricOf(name).deprecatedName ?? []);
-      expect(new Set(shown)).toEqual(new Set([...METRIC_NAMES, ...deprecated]));
-      expect(shown).toHaveLength(METRIC_NAMES.length + deprecated.length);
+      expect(new Set(shown)).toEqual(new Set(METRIC_NAMES));
+      expect(shown).toHaveLength(METRIC_NAMES.length);
       expect(page).toContain('nodejs_eventloop_lag_p99_seconds');
       expect(metricValue(page, 'ledgermq_raft_has_leader')).toBe(1);
       expect(metricValue(page, 'ledgermq_raft_commit_index')).toBeGreaterThan(3);
