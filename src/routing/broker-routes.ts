@@ -9,10 +9,7 @@ export interface OwnGroupView {
   readonly leader: number;
   /** Configured replicas, with the endpoints that clients dial. */
   readonly configured: BrokerRoute['replicas'];
-  /**
-   * Whether to route to a replica that gossip has not heard of. It may run a release without gossip, or this broker has
-   * only just started.
-   */
+  /** Whether to route to a replica that gossip has not heard of. This broker may have only just started. */
   present(replicaId: number): boolean;
 }
 

@@ -20,9 +20,8 @@ export interface DeadLetter extends DeadLetterPlace {
   /** Number of failed attempts. */
   readonly attempts: number;
   /**
-   * Name and message of the error in the last attempt, and of its causes. null if it was not reported, as by brokers
-   * below feature level 7, or is forgotten: of the letters made below level 11, a broker group keeps the newest 20,000
-   * reasons.
+   * Name and message of the error in the last attempt, and of its causes. null if it was not reported, or is
+   * forgotten: of the letters made below feature level 11, a broker group keeps the newest 20,000 reasons.
    */
   readonly reason: string | null;
   /** The member whose handler failed, or the client id of a pop consumer; null as for `reason`. */

@@ -14,7 +14,6 @@ type Diagnosed = Pick<ClusterDiagnosis, 'retention'>;
 const HOUR_MS = 3_600_000;
 const MAX_NAMED_TOPICS = 10;
 
-/** Broker groups below feature level 9 are left out. */
 const statusesOf = ({ retention }: Diagnosed): (BacklogStatus & { readonly brokerName: string })[] =>
   [...retention].flatMap(([brokerName, { backlog }]) => (backlog === undefined ? [] : [{ ...backlog, brokerName }]));
 

@@ -23,18 +23,17 @@ export interface PeerHealth {
   readonly belowReserve: boolean;
   /** Setting `leaderPriority`. */
   readonly priority: number;
-  /** Missing: an older release, or not known. */
+  /** Missing: not known. */
   readonly disk?: DiskSpace;
-  /** End of its log when `disk` was measured. Missing: an older release, or the log was not recovered yet. */
+  /** End of its log when `disk` was measured. Missing: the log was not recovered yet. */
   readonly diskPosition?: number;
   /**
-   * The replica is behind in applying its log, and would serve no client until that is done. Missing: it is not behind,
-   * or runs an older release.
+   * The replica is behind in applying its log, and would serve no client until that is done. Missing: it is not behind.
    */
   readonly isApplying?: boolean;
-  /** Start of the log after the trims that it has applied. Missing: an older release. */
+  /** Start of the log after the trims that it has applied. */
   readonly logStart?: number;
-  /** Position of the oldest entry in its files. Missing: an older release, or the log was not recovered yet. */
+  /** Position of the oldest entry in its files. Missing: the log was not recovered yet. */
   readonly filesStart?: number;
 }
 
@@ -43,7 +42,7 @@ export interface Candidate {
   readonly replicaId: ReplicaId;
   /** Heard from recently, and everything that was committed at the last check is on its disk. */
   readonly inSync: boolean;
-  /** Null: an older release, or not heard from recently. */
+  /** Null: not heard from recently. */
   readonly health: PeerHealth | null;
   /** Difference of its wall clock from the median, ms; null: not heard from recently. */
   readonly skewMs: number | null;
@@ -88,7 +87,7 @@ export function decideHandOver(own: LeaderState, candidates: readonly Candidate[
   return priorityOf(first) > own.priority ? { to: first.replicaId, reason: 'priority' } : null;
 }
 
-/** A release without priorities has the default, 0. */
+/** A replica that has not been heard from has the default, 0. */
 export function priorityOf({ health }: Candidate): number {
   return health?.priority ?? 0;
 }

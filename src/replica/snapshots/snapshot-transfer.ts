@@ -21,8 +21,8 @@ const SLICE_BYTES = 256 * 1024;
 /** Maximum number of bytes sent ahead of what the follower's disk has written. */
 const WINDOW_BYTES = 16 * 1024 * 1024;
 /**
- * Maximum number of bytes received but not written yet. Only a leader of a release without a window sends more; its
- * transfer is aborted and starts again.
+ * Maximum number of bytes received but not written yet. The transfer of a leader that sends more is aborted, and
+ * starts again.
  */
 const MAX_UNWRITTEN_BYTES = 64 * 1024 * 1024;
 /** A transfer without progress for this long is given up. A dead link ends it sooner. */
@@ -30,7 +30,7 @@ const MAX_SILENCE_MS = 10_000;
 
 interface Sending {
   readonly index: number;
-  /** Bytes that the follower has processed; null: it has not reported any yet, and earlier releases never do. */
+  /** Bytes that the follower has processed; null: it has not reported any yet. */
   writtenBytes: number | null;
   /** Wakes the transfer when it waits for the follower's disk. */
   resume: () => void;
