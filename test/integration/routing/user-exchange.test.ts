@@ -1,5 +1,4 @@
 import { describe, expect, test } from 'vitest';
-import { FEATURE_LEVELS } from '../../../src/broker/settings/state/feature-level.ts';
 import { packUser, type UserRecord } from '../../../src/protocol/access/user.ts';
 import { ByteWriter } from '../../../src/routing/byte-cursor.ts';
 import { UserExchange, type UserExchangePorts } from '../../../src/routing/user-exchange.ts';

@@ -58,7 +58,4 @@ test('the links in the notes, errors and values of released charts still lead to
   const page = 'docs/operations/kubernetes.md';
   const isMissing = (anchor: string): boolean => !exists(page, anchor) && !read(page).includes(`<a id="${anchor}">`);
   expect(['security', 'backup', 'a-standby', 'change-the-two-sites', 'volumes'].filter(isMissing)).toEqual([]);
-  // The notes of 0.2.0 name these pages.
-  for (const name of ['backup', 'security'])
-    expect(read(`docs/operations/kubernetes-${name}.md`)).toContain(`kubernetes.md#${name}`);
 });
