@@ -245,7 +245,7 @@ describe('topics over several broker groups', () => {
           return port.askLeader(brokerName, op, body, timeoutMs);
         },
       };
-      return failed((await new TopicAdmin(slow).update('T', { queues: 9 })).groups);
+      return failed((await new TopicAdmin(slow).update('T', { perm: 2 })).groups);
     };
     await topics.create('T', wanted, ['a']);
     const twice = async (): Promise<void> => {
@@ -253,7 +253,7 @@ describe('topics over several broker groups', () => {
       await topics.update('T', { perm: 6 });
     };
     expect(await late(twice)).toEqual(['a TOPIC_CONFLICT']);
-    expect(group('a').machine.topics.named('T')?.queues.length).toBe(2);
+    expect(group('a').machine.topics.named('T')?.perm).toBe(6);
     expect(await late(() => topics.delete('T'))).toEqual(['a TOPIC_NOT_FOUND']);
     expect(group('a').machine.topics.named('T')).toBe(undefined);
   });
