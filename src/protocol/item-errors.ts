@@ -4,7 +4,7 @@ import { list, MAX_TEXT, map, optional, text, u16 } from './schema.ts';
 /** A response with one error number for each item of its request; 0 = done. */
 export interface ItemErrors {
   readonly errors: readonly number[];
-  /** For each error number that occurs, the text of its first item. Brokers of earlier releases send none. */
+  /** For each error number that occurs, the text of its first item. */
   readonly causes?: readonly { readonly error: number; readonly text: string }[] | undefined;
 }
 

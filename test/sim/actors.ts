@@ -298,15 +298,12 @@ function runTopics(stage: Stage): RequestBody<'topicPut'>[] {
 }
 
 async function createRunTopics(io: Io, stage: Stage, replicas: EveryReplica): Promise<void> {
-  // A single group gets its topics through the older command, so that both commands are tested.
-  const alone = stage.groups.length === 1;
   const wanted = stage.groups.flatMap(({ brokerName }) => runTopics(stage).map((record) => ({ brokerName, record })));
   while (wanted.length > 0) {
     await sleep(io, 20);
     const [{ brokerName, record }] = wanted as [(typeof wanted)[number]];
     try {
-      if (alone) await replicas.of(brokerName).request(Op.topicCreate, { ...record, queues: QUEUES });
-      else await replicas.of(brokerName).request(Op.topicPut, record);
+      await replicas.of(brokerName).request(Op.topicPut, record);
       wanted.shift();
     } catch (error) {
       if (!(error instanceof LedgerError)) throw error;
@@ -314,7 +311,7 @@ async function createRunTopics(io: Io, stage: Stage, replicas: EveryReplica): Pr
   }
 }
 
-/** Creates the run's topics, then makes, changes, lists and deletes others, on one replica or on all groups. */
+/** Creates the run's topics, then makes, changes, lists and deletes others. */
 export async function adminActor(io: Io, stage: Stage): Promise<void> {
   const prng = new Prng(io.random.u32());
   const replicas = new EveryReplica(io, stage, prng);
@@ -329,15 +326,9 @@ export async function adminActor(io: Io, stage: Stage): Promise<void> {
     try {
       const what = prng.between(0, 3);
       if (what === 3) await replica.request(Op.topicList, { topics: [] });
-      else if (stage.groups.length > 1 || prng.chance(0.5)) {
-        if (what === 0) await admin.createTopic(topic, definition(queues));
-        else if (what === 1) await admin.updateTopic(topic, { queues });
-        else await admin.deleteTopic(topic);
-      } else if (what === 0) {
-        await replica.request(Op.topicCreate, { topic, ...definition(queues), replication: ReplicationMode.quorum });
-      } else if (what === 1) {
-        await replica.request(Op.topicUpdate, { topic, queues, perm: -1, replication: ReplicationMode.topicMinimum });
-      } else await replica.request(Op.topicDelete, { topic });
+      else if (what === 0) await admin.createTopic(topic, definition(queues));
+      else if (what === 1) await admin.updateTopic(topic, { queues });
+      else await admin.deleteTopic(topic);
     } catch (error) {
       if (!(error instanceof LedgerError)) throw error;
     }

@@ -392,17 +392,6 @@ describe('checkers that watch a run', () => {
       listed(checker, { topics: [] });
     });
 
-    test('not lost: a deletion by name was sent before the creation, and arrived after it', () => {
-      const checker = new TopicsChecker();
-      const deletion = { op: Op.topicDelete, body: { topic: 't' } } as Request;
-      const begun = checker.begun('a', deletion);
-      done(checker, put(record(1, { known: false })));
-      checker.answered('a', deletion, begun, {});
-      listed(checker, { topics: [] });
-      done(checker, put(record(1, { known: false, topicId: 8 })));
-      caught('topic lost', () => listed(checker, { topics: [] }));
-    });
-
     test('came back: listed by an answer to a question of after the deletion, unless a creation was on its way', () => {
       const checker = made();
       const early = checker.begun('a', list);

@@ -42,9 +42,6 @@ const FOLLOWED: ReadonlySet<number> = new Set([
   Op.offsetCommit,
   Op.offsetFetch,
   Op.groupResetOffset,
-  Op.topicCreate,
-  Op.topicUpdate,
-  Op.topicDelete,
   Op.topicPut,
   Op.topicList,
 ]);

@@ -1,5 +1,4 @@
 import type { Command } from 'commander';
-import { FIRST_FEATURE_LEVEL } from '../../broker/settings/state/feature-level.ts';
 import { type ReplicaView, unverifiedLeader } from '../../client/admin/replicas.ts';
 import type { GroupMark } from '../../protocol/group-mark.ts';
 import { Op } from '../../protocol/operations.ts';
@@ -29,8 +28,6 @@ const COLUMNS = [
   'namesrv',
   'version',
 ];
-/** The only version whose replicas do not report one. */
-const FIRST_VERSION = '0.1.0';
 /** A leader without a majority does not answer, and the status is needed most then. */
 const MARK_TIMEOUT_MS = 2_000;
 
@@ -179,14 +176,11 @@ function describe(
     return { replicaId, endpoint, role: absenceOf(view), ...unknown, remotingPort: null, version: null };
   }
   const newest = Math.max(...group.map((other) => other.status?.commitIndex ?? 0));
-  const { role, term, commitIndex, appliedIndex, durableIndex } = found;
-  // Releases that do not report a feature level support only the first one.
-  const featureLevel = found.featureLevel ?? FIRST_FEATURE_LEVEL;
+  const { role, term, commitIndex, appliedIndex, durableIndex, featureLevel = null, version = null } = found;
   const lag = Math.max(0, newest - durableIndex);
-  // Missing in earlier releases, 0 if it is switched off.
+  // 0 if it is switched off.
   const rocketmqPort = found.rocketmqPort || null;
   const remotingPort = found.remotingPort || null;
-  const version = found.version ?? FIRST_VERSION;
   return {
     replicaId,
     endpoint,

@@ -137,11 +137,12 @@ async function untilDone(
   }
 }
 
-/**
- * Whether the change is still to be made. Leaders of older releases do not report voters; they will reject the request.
- */
-function isToDo({ voters, learners = [], outgoing = [] }: RaftStatus, op: Change['op'], replicaId: number): boolean {
-  if (voters === undefined) return true;
+/** Whether the change is still to be made. */
+function isToDo(
+  { voters = [], learners = [], outgoing = [] }: RaftStatus,
+  op: Change['op'],
+  replicaId: number,
+): boolean {
   if (op === Op.raftAdd) return !voters.includes(replicaId) || outgoing.length > 0;
   return [...voters, ...learners, ...outgoing].includes(replicaId);
 }

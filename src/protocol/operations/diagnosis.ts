@@ -13,7 +13,7 @@ export const MAX_NAMED_TAGS = 256;
 /** The dashboard's name in its hello. */
 export const DASHBOARD_AGENT = 'ledgermq-dashboard';
 
-/** The tags of a consumer's filters, for operators: pulls and pops have only their hashes. Older brokers ignore it. */
+/** The tags of a consumer's filters, for operators: pulls and pops have only their hashes. */
 export const namedTags = list(textUpTo(MAX_SHOWN_FILTER_CHARACTERS), MAX_NAMED_TAGS);
 
 const filterUse = map({
@@ -98,7 +98,7 @@ const unreadTopic = map({ topic: name, messages: u53, ageMs: u53, isExpiring: bo
 export type UnreadTopic = Value<typeof unreadTopic>;
 
 const diagnosis = map({
-  /** Of the last minutes. Brokers of earlier releases have neither list. */
+  /** Of the last minutes. */
   refusals: optional(list(refused, MAX_DIAGNOSED)),
   handlerErrors: optional(list(handlerError, MAX_DIAGNOSED)),
   /** Filters with which consumer groups read now. */
@@ -112,7 +112,7 @@ const diagnosis = map({
     map({ group: name, consumer: name, isManual: bool, expired: u53, acknowledged: u53, forMs: optional(u53) }),
     MAX_DIAGNOSED,
   ),
-  /** At most one of each for a group. Brokers of earlier releases have no such lists. */
+  /** At most one of each for a group. */
   partlyRead: optional(list(partlyRead, MAX_DIAGNOSED)),
   unlikeFilters: optional(list(unlikeFilters, MAX_DIAGNOSED)),
   outOfRoom: optional(list(outOfRoom, MAX_DIAGNOSED)),
@@ -121,15 +121,13 @@ const diagnosis = map({
   stranded: optional(list(map({ topic: name, to: name, jobs: u32, forMs: u53 }), MAX_DIAGNOSED)),
   /** For how long groups have got dead letters, with less than ten minutes between them. */
   deaths: optional(list(map({ group: name, forMs: u53 }), MAX_DIAGNOSED)),
-  /** The oldest first. Brokers of earlier releases have no such list. */
+  /** The oldest first. */
   unread: optional(list(unreadTopic, MAX_DIAGNOSED)),
   /** Missing: the log is near none of its limits. */
   expiring: optional(expiring),
   /** Why retention cannot free disks that are short of space. `cause` is a text with the remedy. */
   retentionWait: optional(map({ reason: text, cause: text })),
-  /** From feature level 9 on. */
   backlog: optional(backlogStatus),
-  /** From feature level 12 on. */
   results: optional(resultsStatus),
   /** Topics with an extended retention, and the age from which their messages are deleted soon. */
   extended: list(map({ topic: name, ageMs: u53 }), MAX_DIAGNOSED),

@@ -51,7 +51,7 @@ const assignedQueue = map({
    * missing: none.
    */
   silentOwners: optional(u32),
-  /** The same for owners that died, from feature level 8 on. */
+  /** The same for owners that died. */
   deadOwners: optional(u32),
   /** One of them died after a groupIsolate for this message, and no owner has given the queue up since. */
   isCause: optional(bool),
@@ -90,7 +90,7 @@ const groupJoinRequest = map({
    */
   member: name,
   topics: list(name),
-  /** The same for all members. `byClients` needs feature level 8. */
+  /** The same for all members. */
   strategy: oneOf(...ALLOCATE_STRATEGIES, 'byClients'),
   /**
    * A gateway joins for its client at this address. Only for `byClients` and `broadcasting`; such members may differ in
@@ -173,8 +173,8 @@ export const groupLeave = operation(17, {
 });
 
 /**
- * The owner is about to run nothing but the message at the committed offset. From feature level 8 on. FENCED: `offset`
- * is not the committed one. With `isOver`, from level 12 on, the message no longer runs alone, although the offset has
+ * The owner is about to run nothing but the message at the committed offset. FENCED: `offset`
+ * is not the committed one. With `isOver`, the message no longer runs alone, although the offset has
  * not moved.
  */
 export const groupIsolate = operation(19, {
@@ -211,7 +211,7 @@ export const groupMembers = operation(235, {
 const lockFields = { group: name, member: name, queues: list(queue) };
 const lockRequest = map(lockFields);
 /**
- * Takes or renews locks for 60 s, in a group whose members share out the queues themselves. From feature level 8 on.
+ * Takes or renews locks for 60 s, in a group whose members share out the queues themselves.
  */
 export const groupLock = operation(236, {
   needs: ({ group, queues }: Value<typeof lockRequest>) =>
@@ -248,7 +248,7 @@ export const groupList = operation(34, {
   answeredBy: 'currentLeader',
   isList: true,
   request: map({
-    /** For all groups in parts: '', then `next` of each response. Older brokers return all groups at once. */
+    /** For all groups in parts: '', then `next` of each response. */
     from: optional(name),
   }),
   response: map({
@@ -290,13 +290,13 @@ const groupDescription = map({
   /** How queues are assigned; `broadcasting`: every member reads all of them. */
   strategy: optional(strategy),
   /**
-   * In place of `strategy`, whose values clients of earlier releases check: the members share out the queues
+   * In place of `strategy`: the members share out the queues
    * themselves.
    */
   isByClients: optional(bool),
   members: list(map({ member: name, address: text, topics: list(name) })),
   queues: longList(groupQueue),
-  /** Missing if the group does not pop, or the broker has an earlier release. */
+  /** Missing if the group does not pop. */
   pop: optional(popDescription),
   /** Expired messages that consumers have reported to this leader. Missing: none. */
   expired: optional(u53),

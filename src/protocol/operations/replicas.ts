@@ -57,7 +57,7 @@ export const raftStatusBody = map({
   rocketmqPort: optional(u16),
   /** The same for its classic clients, whose name server it is. */
   remotingPort: optional(u16),
-  /** Version of the replica's release; 0.1.0 does not report it. */
+  /** Version of the replica's release. */
   version: optional(text),
   /** At a leader that archives its log. */
   archive: optional(archiveProgress),

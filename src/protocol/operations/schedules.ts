@@ -37,7 +37,7 @@ const scheduleTiming = map({
   startAtMs: optional(time),
   endAtMs: optional(time),
   missed: oneOf(...MISSED_POLICIES),
-  /** A group. From feature level 11 on; older brokers drop the field. */
+  /** A group. */
   skipIfUnfinishedIn: optional(name),
 });
 export type ScheduleTiming = Value<typeof scheduleTiming>;
@@ -51,9 +51,8 @@ const messageTemplate = map({
   properties: list(map({ name: messageText, value: messageText })),
   ttlMs: optional(int(1, MAX_SCHEDULE_TIME_MS)),
   priority: optional(int(0, 255)),
-  /** A group. From feature level 11 on; older brokers drop the field. */
+  /** A group. */
   keepResultIn: optional(name),
-  /** From feature level 12 on; older brokers drop the field. */
   stateOnly: optional(bool),
 });
 export type MessageTemplate = Value<typeof messageTemplate>;

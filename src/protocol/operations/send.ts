@@ -48,7 +48,7 @@ export interface SendResult {
   readonly baseOffset: number;
   /** With QUOTA_EXCEEDED: ms to wait before the next attempt. */
   readonly logTimeMs: number;
-  /** The text of the error. Brokers of earlier releases send none. */
+  /** The text of the error. */
   readonly cause?: string;
   /**
    * For each dropped message, the id of the one that has its key; empty if that is not known. Earlier releases send

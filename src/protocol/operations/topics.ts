@@ -4,48 +4,9 @@ import { bool, int, list, map, oneOf, optional, u16, u53, type Value, withOffset
 import { empty } from './connection.ts';
 import { dedupUse } from './dedup.ts';
 import { name, operation } from './operation.ts';
-import { topicRoute, topicRouteFields } from './routes.ts';
+import { topicRouteFields } from './routes.ts';
 
-export const topicCreate = operation(30, {
-  needs: { topic: 'Create' },
-  answeredBy: 'leader',
-  isCreation: true,
-  isRemembered: true,
-  request: map({
-    topic: name,
-    /** Number of queues on the broker group that gets the request, 1…65535. */
-    queues: u16,
-    perm: int(0, 7),
-    messageType: oneOf('normal', 'fifo'),
-    /** Minimum replication of its messages. */
-    replication: int(0, 3),
-  }),
-  response: topicRoute,
-});
-
-/** −1 leaves a value unchanged. */
-export const topicUpdate = operation(31, {
-  needs: { topic: 'Update' },
-  answeredBy: 'leader',
-  isCreation: true,
-  isRemembered: true,
-  request: map({
-    topic: name,
-    /** May grow, never shrink. */
-    queues: int(-1, 0xffff),
-    perm: int(-1, 7),
-    replication: int(-1, 3),
-  }),
-  response: topicRoute,
-});
-
-export const topicDelete = operation(32, {
-  needs: { topic: 'Delete' },
-  answeredBy: 'leader',
-  isRemembered: true,
-  request: map({ topic: name }),
-  response: empty,
-});
+// The numbers 30 to 32 belonged to operations of feature level 1, and must not be reused.
 
 const storedRange = map({
   queueId: u16,
@@ -97,14 +58,14 @@ export const topicList = operation(33, {
   isList: true,
   request: map({
     topics: list(name),
-    /** For all topics in parts: 0, then `next` of each response. Older brokers return all topics at once. */
+    /** For all topics in parts: 0, then `next` of each response. */
     from: optional(u53),
     numbered: optional(bool),
     /**
      * In place of `topics`: those whose number has this remainder by TOPIC_NUMBERS, including retries and dead letters.
      */
     number: optional(int(0, TOPIC_NUMBERS - 1)),
-    /** Names a broker group, for `confined`. Older brokers ignore it. */
+    /** Names a broker group, for `confined`. */
     confinedTo: optional(name),
   }),
   response: map({
@@ -113,11 +74,9 @@ export const topicList = operation(33, {
     next: optional(u53),
     /** Mark of the broker group that responds. Missing: `open`. */
     mark: optional(oneOf(...GROUP_MARKS)),
-    /** For named topics: topicPut can change their messageType in this group. */
+    /** Always true for named topics. Clients of 0.7.0 need them, and newer ones learn the level from `fences`. */
     changesType: optional(bool),
-    /** For named topics: this group knows topicSeal, and loans of limits. */
     seals: optional(bool),
-    /** For named topics: a lenient seal lifts the fencing tokens of all consumer groups here. */
     fences: optional(bool),
     /** For a single named topic that this group lacks: the broker groups in its route. */
     elsewhere: optional(list(name)),
@@ -146,8 +105,7 @@ export const topicPut = operation(38, {
      */
     known: optional(bool),
     /**
-     * The id of another topic of this name, whose queues in this group become part of this one. Older brokers answer
-     * TOPIC_CONFLICT.
+     * The id of another topic of this name, whose queues in this group become part of this one.
      */
     replaces: optional(u53),
   }),

@@ -626,34 +626,29 @@ test('pause() gives back the messages that wait for a busy handler, and concurre
 });
 
 test.each([
-  { maxAttempts: 2, isKnown: true, asked: [Op.popChange] },
-  { maxAttempts: 1, isKnown: true, asked: [Op.popDeadLetter] },
-  { maxAttempts: 1, isKnown: false, asked: [Op.popDeadLetter, Op.popChange] },
-])(
-  'only the last failure makes a dead letter with its reason, if the broker can (%o)',
-  async ({ maxAttempts, isKnown, asked }) => {
-    let given = 0;
-    const { core, clock } = popGroups(['a'], () => given++ === 0, { mostGiven: 1 });
-    const requests: [number, unknown][] = [];
-    const askLeader = async (brokerName: string, op: number, request: never) => {
-      if (op !== Op.pop && op !== Op.offsetFetch) requests.push([op, request]);
-      if (op !== Op.popDeadLetter) return core.askLeader(brokerName, op as never, request);
-      if (!isKnown) throw new LedgerError('UNKNOWN_OPERATION');
-      return { body: {} };
-    };
-    const errors: unknown[] = [];
-    const failure = new RangeError('down');
-    const options = {
-      group: 'g',
-      topic: 't',
-      maxAttempts,
-      handler: () => Promise.reject(failure),
-      onError: (error: unknown) => errors.push(error),
-    };
-    await new PopConsumer({ ...core, clientId: 'me', askLeader } as unknown as ClientCore, options).start();
-    await clock.run(100);
-    expect(requests.map(([op]) => op)).toEqual(asked);
-    if (maxAttempts === 1) expect(requests[0]?.[1]).toMatchObject({ reason: 'RangeError: down', member: 'me' });
-    expect(errors).toEqual([failure]);
-  },
-);
+  { maxAttempts: 2, asked: [Op.popChange] },
+  { maxAttempts: 1, asked: [Op.popDeadLetter] },
+])('only the last failure makes a dead letter with its reason (%o)', async ({ maxAttempts, asked }) => {
+  let given = 0;
+  const { core, clock } = popGroups(['a'], () => given++ === 0, { mostGiven: 1 });
+  const requests: [number, unknown][] = [];
+  const askLeader = async (brokerName: string, op: number, request: never) => {
+    if (op !== Op.pop && op !== Op.offsetFetch) requests.push([op, request]);
+    if (op !== Op.popDeadLetter) return core.askLeader(brokerName, op as never, request);
+    return { body: {} };
+  };
+  const errors: unknown[] = [];
+  const failure = new RangeError('down');
+  const options = {
+    group: 'g',
+    topic: 't',
+    maxAttempts,
+    handler: () => Promise.reject(failure),
+    onError: (error: unknown) => errors.push(error),
+  };
+  await new PopConsumer({ ...core, clientId: 'me', askLeader } as unknown as ClientCore, options).start();
+  await clock.run(100);
+  expect(requests.map(([op]) => op)).toEqual(asked);
+  if (maxAttempts === 1) expect(requests[0]?.[1]).toMatchObject({ reason: 'RangeError: down', member: 'me' });
+  expect(errors).toEqual([failure]);
+});

@@ -375,20 +375,6 @@ describe('a job queue that was created twice', () => {
       expect([ran.length, new Set(ran).size]).toEqual([31, 31]);
     }));
 
-  test('stays as it is while the hidden topic is below feature level 12', () =>
-    simulate(
-      1,
-      GROUPS,
-      async (cluster) => {
-        for (const brokerName of GROUPS)
-          await coreOf(cluster).askLeader(brokerName, Op.featureLevelRaise, { level: 11 });
-        await createTwice(cluster);
-        await expect(mergeTopics(portOf(cluster), 'mails')).rejects.toThrow('FEATURE_LEVEL');
-        expect((await routeAt(cluster, 'a', ['mails'])).topics).toMatchObject([{ version: 1 }]);
-      },
-      { featureLevelAutoRaise: 'off' },
-    ));
-
   test('is merged after a lost broker group is given up', () =>
     simulate(1, GROUPS, async (cluster) => {
       await createTwice(cluster);

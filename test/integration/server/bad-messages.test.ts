@@ -94,7 +94,17 @@ describe('large and bad messages', () => {
         (topic) =>
           [
             'BAD_NAME',
-            () => raw.ask(Op.topicCreate, { topic, queues: 1, perm: 6, messageType: 'normal', replication: 0 }),
+            () =>
+              raw.ask(Op.topicPut, {
+                topic,
+                topicId: 7,
+                version: 1,
+                perm: 6,
+                messageType: 'normal',
+                replication: 0,
+                placement: [{ brokerName: raw.link.hello?.brokerName ?? '', queues: 1 }],
+                deleted: false,
+              }),
           ] as const,
       ),
       ...['', 'two words', 'x'.repeat(256), 'TOOLS_CONSUMER'].map(

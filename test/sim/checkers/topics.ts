@@ -35,10 +35,6 @@ export class TopicsChecker {
   readonly #lives = new Map<string, Map<number, Life>>();
   /** `name incarnation`: its deletion was requested, at any group. */
   readonly #endAsked = new Set<string>();
-  /**
-   * `group name`: number of unanswered deletions that name no incarnation. They may delete one that is created later.
-   */
-  readonly #namelessEnds = new Map<string, number>();
   /** `name incarnation`: number of unanswered creations, at all groups. */
   readonly #makes = new Map<string, number>();
   #now = 0;
@@ -46,12 +42,7 @@ export class TopicsChecker {
   /** Called when a request is sent. @returns its time */
   begun(group: string, request: Request): number {
     this.#now++;
-    if (request.op === Op.topicDelete) {
-      const key = `${group} ${request.body.topic}`;
-      this.#namelessEnds.set(key, (this.#namelessEnds.get(key) ?? 0) + 1);
-      for (const { topicId } of this.#of(group, request.body.topic))
-        this.#endAsked.add(`${request.body.topic} ${topicId}`);
-    } else if (request.op === Op.topicPut) {
+    if (request.op === Op.topicPut) {
       const put = request.body;
       if (put.deleted || queuesAt(put, group) === 0) this.#endAsked.add(`${put.topic} ${put.topicId}`);
       else if (put.known !== true) this.#making(put);
@@ -73,17 +64,6 @@ export class TopicsChecker {
     this.#now++;
     if (request.op === Op.topicPut) {
       this.#putAnswered(group, request.body, body !== null);
-    } else if (request.op === Op.topicDelete) {
-      const key = `${group} ${request.body.topic}`;
-      this.#namelessEnds.set(key, (this.#namelessEnds.get(key) ?? 1) - 1);
-      for (const life of this.#of(group, request.body.topic)) {
-        // A request that was delayed may have deleted an incarnation that was created after it was sent.
-        this.#endAsked.add(`${life.name} ${life.topicId}`);
-        if (body !== null && life.since <= begun) this.#gone(life);
-      }
-    } else if (body !== null && (request.op === Op.topicCreate || request.op === Op.topicUpdate)) {
-      const route = body as TopicRoute;
-      this.#alive(group, route, queuesAt(route, group));
     } else if (body !== null && request.op === Op.topicList) {
       this.#listed(group, request.body.topics, begun, (body as { topics: readonly TopicDescription[] }).topics);
     }
@@ -130,7 +110,7 @@ export class TopicsChecker {
     const names = asked.length > 0 ? asked : this.#namesAt(group);
     for (const name of names) {
       for (const { topicId, since, madeLate } of this.#of(group, name)) {
-        if (since > begun || madeLate || this.mayEnd(group, name, topicId)) continue;
+        if (since > begun || madeLate || this.mayEnd(name, topicId)) continue;
         if (!topics.some((topic) => topic.topic === name && topic.topicId === topicId))
           throw new Violation(
             'topic lost',
@@ -170,9 +150,9 @@ export class TopicsChecker {
       .map((key) => key.slice(group.length + 1));
   }
 
-  /** Whether the deletion of this incarnation was requested, or an unanswered deletion may affect it. */
-  mayEnd(group: string, name: string, topicId: number): boolean {
-    return this.#endAsked.has(`${name} ${topicId}`) || (this.#namelessEnds.get(`${group} ${name}`) ?? 0) > 0;
+  /** Whether the deletion of this incarnation was requested. */
+  mayEnd(name: string, topicId: number): boolean {
+    return this.#endAsked.has(`${name} ${topicId}`);
   }
 
   /**
@@ -180,9 +160,7 @@ export class TopicsChecker {
    * not certain.
    */
   certain(group: string, name: string): number | null {
-    const living = this.#of(group, name).filter(
-      ({ topicId, madeLate }) => !madeLate && !this.mayEnd(group, name, topicId),
-    );
+    const living = this.#of(group, name).filter(({ topicId, madeLate }) => !madeLate && !this.mayEnd(name, topicId));
     return living.length === 1 ? (living[0] as Life).topicId : null;
   }
 }

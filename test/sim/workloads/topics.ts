@@ -70,8 +70,8 @@ class TopicsReferee {
     if (topicId !== undefined && !this.#mayEnd(result, topicId)) this.#stored.push({ result, topicId });
   }
 
-  #mayEnd({ brokerName, topic }: SendResult, topicId: number): boolean {
-    return this.#stage.now?.referee.topics.mayEnd(brokerName, topic, topicId) ?? true;
+  #mayEnd({ topic }: SendResult, topicId: number): boolean {
+    return this.#stage.now?.referee.topics.mayEnd(topic, topicId) ?? true;
   }
 
   handled(msgId: string): void {

@@ -26,6 +26,7 @@ import { FakeRoutes } from './fake-routes.ts';
 import { FakeSession } from './fake-session.ts';
 import { MemoryIds, MemoryQueues } from './fake-stores.ts';
 import { pacing, type TurnSize } from './pacing.ts';
+import { newTopic } from './topic-requests.ts';
 
 const NONE = new Uint8Array(0);
 
@@ -223,7 +224,7 @@ export class BrokerHarness {
     harness.replica.leadReady();
     const session = harness.session();
     for (const [topic, queues] of Object.entries(topics)) {
-      harness.ask(session, Op.topicCreate, { topic, queues, perm: 6, messageType: 'normal', replication: 2 });
+      harness.ask(session, Op.topicPut, newTopic(harness, topic, { queues }));
     }
     return harness;
   }

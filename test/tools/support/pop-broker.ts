@@ -6,6 +6,7 @@ import { Property } from '../../../src/protocol/properties.ts';
 import type { RequestKey } from '../../../src/protocol/request-key.ts';
 import { BrokerHarness, makeBatch } from './fake-broker.ts';
 import type { FakeSession } from './fake-session.ts';
+import { newTopic } from './topic-requests.ts';
 
 export const INVISIBLE_MS = 10_000;
 export const BY_KEY = { ordered: true, maxMessages: 1, byKey: { maxMessages: 1_024 } } as const;
@@ -20,7 +21,7 @@ export class PopBroker extends BrokerHarness {
     super(limits, segmentBytes, {}, { featureLevel: { announcedLevel: () => level, autoRaise: true } });
     this.replica.leadReady();
     this.replica.settle();
-    this.ask(this.session(), Op.topicCreate, { topic: 'T', queues, perm: 6, messageType: 'normal', replication: 2 });
+    this.ask(this.session(), Op.topicPut, newTopic(this, 'T', { queues }));
   }
 
   fill(count: number, queueId = 0): void {

@@ -89,7 +89,7 @@ export class ScriptedGroup {
   topicVersion = 1;
   sendWindowBytes = 16 * 1024 * 1024;
   maxBatchBytes = 4 * 1024 * 1024;
-  /** Highest codec that the hello response offers; undefined: the field is missing, as in older releases. */
+  /** Highest codec that the hello response offers; undefined: none. */
   maxCodec: number | undefined;
   /** Deduplication keys that are taken; null: the operation is unknown, as in older releases. */
   dedupKeys: Set<string> | null = null;

@@ -12,6 +12,7 @@ import { Op, type Responses } from '../../../src/protocol/operations.ts';
 import { type BatchOptions, BrokerHarness, makeBatch } from './fake-broker.ts';
 import type { FakeSession } from './fake-session.ts';
 import { MemoryIds, MemoryQueues } from './fake-stores.ts';
+import { newTopic } from './topic-requests.ts';
 
 const ID_HIGH = Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8);
 export const GROUP = 'payments';
@@ -38,13 +39,7 @@ export class TransactionBroker {
     this.session = this.harness.session();
     this.lead();
     for (const topic of ['T', 'U'])
-      this.harness.ask(this.session, Op.topicCreate, {
-        topic,
-        queues: 2,
-        perm: 6,
-        messageType: 'normal',
-        replication: 2,
-      });
+      this.harness.ask(this.session, Op.topicPut, newTopic(this.harness, topic, { queues: 2 }));
   }
 
   /** Makes this replica the leader, again if necessary. State that was only in the leader's memory is lost. */

@@ -9,6 +9,7 @@ import type { TopicDescription } from '../../../src/protocol/operations/topics.t
 import { Op, type ResponseBody } from '../../../src/protocol/operations.ts';
 import { EntryType } from '../../../src/replica/types.ts';
 import { BrokerHarness, makeBatch } from '../../tools/support/fake-broker.ts';
+import { changedTopic, deletedTopic, newTopic } from '../../tools/support/topic-requests.ts';
 
 const tick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 const MESSAGE_ID = '0102030405060708000000000000000B';
@@ -43,30 +44,23 @@ describe('administration', () => {
     const broker = BrokerHarness.ready({});
     const session = broker.session();
     const create = (topic: string, queues = 2) =>
-      broker.ask(session, Op.topicCreate, { topic, queues, perm: 6, messageType: 'fifo', replication: 0 });
+      broker.ask(session, Op.topicPut, newTopic(broker, topic, { queues, messageType: 'fifo', replication: 0 }));
     expect(create('no good')).toBe('BAD_NAME');
     expect(create('%RETRY%g')).toBe('BAD_NAME');
     expect(create('x'.repeat(128))).toBe('BAD_NAME');
     expect(create('T', 0)).toBe('BAD_REQUEST');
-    const route = create('T');
-    expect(route).toMatchObject({
-      topic: 'T',
-      topicId: 1,
-      perm: 6,
-      messageType: 'fifo',
-      placement: [{ brokerName: 'broker-a', queues: 2 }],
-    });
-    expect(create('T')).toEqual(route);
-    expect(create('T', 3)).toBe('TOPIC_EXISTS');
-    expect(broker.ask(session, Op.topicUpdate, { topic: 'T', queues: 1, perm: -1, replication: -1 })).toBe(
-      'BAD_REQUEST',
-    );
-    expect(broker.ask(session, Op.topicUpdate, { topic: 'nope', queues: 1, perm: -1, replication: -1 })).toBe(
-      'TOPIC_NOT_FOUND',
-    );
-    expect(broker.ask(session, Op.topicList, { topics: [] }).topics.map(({ topic }) => topic)).toEqual(['T']);
-    expect(broker.ask(session, Op.topicDelete, { topic: 'T' })).toEqual({});
-    expect(broker.ask(session, Op.topicDelete, { topic: 'T' })).toBe('TOPIC_NOT_FOUND');
+    const creation = newTopic(broker, 'T', { queues: 2, replication: 0 });
+    expect(broker.ask(session, Op.topicPut, creation)).toEqual({ replication: 2 });
+    expect(broker.ask(session, Op.topicPut, creation)).toEqual({ replication: 2 });
+    expect(create('T', 3)).toBe('TOPIC_CONFLICT');
+    expect(broker.ask(session, Op.topicPut, changedTopic(broker, 'T', { queues: 1 }))).toBe('BAD_REQUEST');
+    expect(broker.ask(session, Op.topicList, { topics: [] }).topics).toMatchObject([
+      { topic: 'T', topicId: 1, perm: 6, placement: [{ brokerName: 'broker-a', queues: 2 }] },
+    ]);
+
+    const change = changedTopic(broker, 'T', { queues: 3 });
+    expect(broker.ask(session, Op.topicPut, deletedTopic(broker, 'T'))).toEqual({ replication: 2 });
+    expect(broker.ask(session, Op.topicPut, change)).toBe('TOPIC_NOT_FOUND');
   });
 
   test('a long list of topics comes in parts, each topic once, also while topics are deleted', () => {
@@ -77,7 +71,7 @@ describe('administration', () => {
       const part = broker.ask(session, Op.topicList, { topics: [], from }) as ResponseBody<'topicList'>;
       parts.push(part.topics.map(({ topic }) => topic));
       from = part.next;
-      if (parts.length === 1) broker.ask(session, Op.topicDelete, { topic: 'A' });
+      if (parts.length === 1) broker.ask(session, Op.topicPut, deletedTopic(broker, 'A'));
     }
     expect(parts).toEqual([['A', 'B'], ['C'], ['D'], ['E']]);
   });
@@ -135,7 +129,7 @@ describe('administration', () => {
     broker.replica.propose(EntryType.command, 0, 0, crc32(body), body);
     broker.replica.settle();
     expect(broker.machine.topics.named('T')?.version).toBe(last);
-    expect(broker.ask(session, Op.topicDelete, { topic: 'T' })).toEqual({});
+    expect(broker.ask(session, Op.topicPut, deletedTopic(broker, 'T'))).toEqual({});
     expect(versionAfter({ ...record, placement })).toBe(last);
   });
 
@@ -155,14 +149,13 @@ describe('administration', () => {
     };
     const release = { group: 'g', member: 'm', queues: [{ topic: 'T', queueId: 0, epoch: 1, offset: 1 }] };
     const answers = (): unknown[] => [
-      broker.ask(session, Op.topicCreate, { ...topic, queues: 1 }),
       broker.ask(session, Op.topicPut, put),
       broker.ask(session, Op.groupRelease, release),
     ];
     expect(broker.ask(session, Op.groupMark, { mark: 'drained', forced: false })).toEqual({});
-    expect(answers()).toEqual(['QUEUES_CLOSED', 'QUEUES_CLOSED', 'TOPIC_NOT_FOUND']);
+    expect(answers()).toEqual(['QUEUES_CLOSED', 'TOPIC_NOT_FOUND']);
     broker.replica.follow(9);
-    expect(answers()).toEqual(['NOT_LEADER', 'NOT_LEADER', 'NOT_LEADER']);
+    expect(answers()).toEqual(['NOT_LEADER', 'NOT_LEADER']);
   });
 
   test('groups: lag counts from the committed offset, or from the first retained one', () => {
@@ -194,7 +187,7 @@ describe('administration', () => {
     expect(route.topics.map(({ topic }) => topic)).toEqual(['T']);
     expect(route.brokers).toMatchObject([{ brokerName: 'broker-a', leader: 1 }]);
     broker.request(other, Op.route, { topics: ['U'] });
-    broker.ask(session, Op.topicUpdate, { topic: 'T', queues: 3, perm: -1, replication: -1 });
+    broker.ask(session, Op.topicPut, changedTopic(broker, 'T', { queues: 3 }));
     expect(session.pushes).toMatchObject([{ topics: [{ topic: 'T', placement: [{ queues: 3 }] }] }]);
     expect(other.pushes).toEqual([]);
     broker.replica.follow(2, 2);
@@ -216,7 +209,7 @@ describe('administration', () => {
 
   test('a replica that installs a snapshot publishes its topics, and answers its parked pulls', () => {
     const source = BrokerHarness.ready({ T: 2, V: 1, W: 1 });
-    source.ask(source.session(), Op.topicDelete, { topic: 'W' });
+    source.ask(source.session(), Op.topicPut, deletedTopic(source, 'W'));
     const behind = BrokerHarness.ready({ T: 2, U: 1 });
     behind.replica.follow(2);
     const session = behind.session();

@@ -6,6 +6,7 @@ import { tagBloom } from '../../../src/protocol/record-batch.ts';
 import { tagBloomMatches, tagHash } from '../../../src/protocol/tag-hash.ts';
 import { BrokerHarness, makeBatch } from '../../tools/support/fake-broker.ts';
 import { MemoryIds, MemoryQueues } from '../../tools/support/fake-stores.ts';
+import { deletedTopic, newTopic } from '../../tools/support/topic-requests.ts';
 
 function ready(): { broker: BrokerHarness; session: ReturnType<BrokerHarness['session']> } {
   const broker = BrokerHarness.ready({ T: 1 });
@@ -41,16 +42,16 @@ describe('groups', () => {
   test('a topic that is not there yet keeps no member from the others, and is taken in when it is made', () => {
     const { broker, session } = ready();
     expect(broker.join(session, 'g', 'a@1', ['T', 'later']).queues).toHaveLength(1);
-    broker.ask(session, Op.topicCreate, { topic: 'later', queues: 2, perm: 6, messageType: 'normal', replication: 2 });
+    broker.ask(session, Op.topicPut, newTopic(broker, 'later', { queues: 2 }));
     expect(broker.join(session, 'g', 'a@1', ['T', 'later']).queues).toHaveLength(3);
     expect(broker.join(session, 'h', 'a@1', ['nope'])).toBe('TOPIC_NOT_FOUND');
   });
 
   test('a deleted topic does not keep its members from coming back', () => {
     const { broker, session } = ready();
-    broker.ask(session, Op.topicCreate, { topic: 'other', queues: 1, perm: 6, messageType: 'normal', replication: 2 });
+    broker.ask(session, Op.topicPut, newTopic(broker, 'other'));
     broker.join(session, 'g', 'a@1', ['T', 'other']);
-    broker.ask(session, Op.topicDelete, { topic: 'other' });
+    broker.ask(session, Op.topicPut, deletedTopic(broker, 'other'));
     expect(broker.join(session, 'g', 'a@1', ['T', 'other']).queues).toHaveLength(1);
   });
 

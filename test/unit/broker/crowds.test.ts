@@ -5,6 +5,7 @@ import { Op } from '../../../src/protocol/operations.ts';
 import { EntryType } from '../../../src/replica/types.ts';
 import { BrokerHarness, makeBatch } from '../../tools/support/fake-broker.ts';
 import type { FakeSession } from '../../tools/support/fake-session.ts';
+import { deletedTopic } from '../../tools/support/topic-requests.ts';
 import { TransactionBroker } from '../../tools/support/transaction-broker.ts';
 
 const CROWD = 2_000;
@@ -33,7 +34,8 @@ function holding(request: (broker: BrokerHarness, session: FakeSession) => numbe
 
 const send = (broker: BrokerHarness): unknown => broker.sent(broker.session(), 'T', 0, makeBatch());
 const stepDown = ({ replica }: BrokerHarness): void => replica.follow(9);
-const deleteTopic = (broker: BrokerHarness): unknown => broker.ask(broker.session(), Op.topicDelete, { topic: 'T' });
+const deleteTopic = (broker: BrokerHarness): unknown =>
+  broker.ask(broker.session(), Op.topicPut, deletedTopic(broker, 'T'));
 const stepDownUnderLoad = (broker: BrokerHarness): void => {
   stepDown(broker);
   broker.broker.onPlaced(1, 0);

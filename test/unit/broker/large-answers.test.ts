@@ -8,6 +8,7 @@ import type { Assignment, GroupLagResponse } from '../../../src/protocol/operati
 import { Op } from '../../../src/protocol/operations.ts';
 import { BrokerHarness } from '../../tools/support/fake-broker.ts';
 import { yieldEvery } from '../../tools/support/pacing.ts';
+import { changedTopic } from '../../tools/support/topic-requests.ts';
 
 const QUEUES = 12_000;
 const numbers = (length: number): number[] => Array.from({ length }, (_, i) => i);
@@ -80,7 +81,7 @@ test('the answer to a member that joins again costs no pass over the queues, unt
   expect((await join()).queues.length).toBe(300);
   // The one pass is that for the timeouts of revocations, which is done in steps.
   expect(passes.mock.calls.length).toBe(1);
-  leader.ask(leader.session(), Op.topicUpdate, { topic: 'T', queues: 301, perm: -1, replication: -1 });
+  leader.ask(leader.session(), Op.topicPut, changedTopic(leader, 'T', { queues: 301 }));
   expect((await join()).queues.map(({ committedOffset }) => committedOffset)).toEqual(new Array(301).fill(0));
 });
 
@@ -197,7 +198,7 @@ test('a queue that is added in the turn between the last search and the answer g
   const pauses = vi.spyOn(leader.scheduler, 'pause').mock;
   while (pauses.calls.length < 2 && !session.answers.has(id)) await turn();
   expect([leader.machine.groups.named('g')?.offsets.size, session.answers.has(id)]).toEqual([QUEUES, false]);
-  leader.ask(leader.session(), Op.topicUpdate, { topic: 'T', queues: QUEUES + 1, perm: -1, replication: -1 });
+  leader.ask(leader.session(), Op.topicPut, changedTopic(leader, 'T', { queues: QUEUES + 1 }));
   for (let turns = 0; turns < 10; turns++) await turn();
   expect((session.answers.get(id) as Assignment).queues.at(-1)).toMatchObject({ queueId: QUEUES, committedOffset: 0 });
 });

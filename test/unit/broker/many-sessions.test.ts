@@ -9,6 +9,7 @@ import { countingScheduler } from '../../tools/support/counting-scheduler.ts';
 import { makeBatch } from '../../tools/support/fake-broker.ts';
 import { FakeClock } from '../../tools/support/fake-clock.ts';
 import { FakeSession } from '../../tools/support/fake-session.ts';
+import { newTopic } from '../../tools/support/topic-requests.ts';
 import { SecuredBroker } from './access/secured.ts';
 
 const POP = {
@@ -26,7 +27,7 @@ function start() {
   const secured = new SecuredBroker();
   const { harness } = secured;
   const admin = harness.session('admin');
-  harness.ask(admin, Op.topicCreate, { topic: 'T', queues: 1, perm: 6, messageType: 'normal', replication: 2 });
+  harness.ask(admin, Op.topicPut, newTopic(harness, 'T'));
   secured.put('app', ['Sub Topic:T', 'Sub Group:g']);
   const sessions = times(1_000, () => harness.session('app'));
   for (const session of sessions) harness.request(session, Op.route, { topics: ['T'] });

@@ -35,6 +35,8 @@ export function raftStatus(replicaId: number, leader: number, changed: Partial<R
     startPosition: 0,
     endPosition: 65_536,
     peers: [],
+    featureLevel: 14,
+    version: '0.8.0',
     stateDigest: 7,
     ...changed,
   };

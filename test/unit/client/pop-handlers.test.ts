@@ -169,12 +169,6 @@ describe('the renewal of three running jobs', () => {
     expect([aborted(), errors.length, told()]).toEqual([[false, true, false], 1, []]);
   });
 
-  test.each(['UNKNOWN_OPERATION', 'FEATURE_LEVEL'] as const)('is a request for each job after %s', async (code) => {
-    const { clock, renewals, errors, told } = await renewing(() => Promise.reject(new LedgerError(code)));
-    await clock.run(1_250);
-    expect([renewals.length, told(), errors]).toEqual([1, Array(6).fill('hide 3500'), []]);
-  });
-
   test.each([
     [100, false],
     [3_100, true],

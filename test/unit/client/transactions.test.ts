@@ -62,15 +62,6 @@ async function connected({ queues = 1, acceptsLists = true, ...options }: Setup 
 
 const commits = (transactions: readonly Transaction[]): Promise<number>[] => transactions.map((each) => each.commit());
 
-test('a broker of a release without delayed transactions refuses one, and the error says why', async () => {
-  const { group, settled, beginning } = await connected();
-  group.script = () => 'BAD_REQUEST';
-  expect(await settled([...beginning(1, { delayMs: 1_000 }), ...beginning(1)], 1_000)).toEqual([
-    'FEATURE_LEVEL',
-    'BAD_REQUEST',
-  ]);
-});
-
 describe('outcomes', () => {
   test('those of one turn are sent in lists, in the order of the calls', async () => {
     const { settled, begun, bodiesOf } = await connected();

@@ -25,13 +25,9 @@ test('the overview has the age of each archive, from the newest leader', () => {
   expect(archiveProblems(views)).toEqual([]);
 });
 
-test('an archive is a problem until its first check, if the release of its leader makes one', () => {
+test('an archive is a problem until its first check', () => {
   const unchecked = { archive: { history: 'h', lagMs: 0, lagBytes: 0, gaps: 0, error: '' } };
-  const views = [
-    leader('a', { ...unchecked, newestFeatureLevel: 9 }),
-    leader('b', { ...unchecked, newestFeatureLevel: 8 }),
-    leader('c', { ...archive(0), newestFeatureLevel: 9 }),
-  ];
+  const views = [leader('a', unchecked), leader('c', archive(0))];
   expect(archiveProblems(views)).toMatchObject([{ object: 'a', kind: 'archiveUnchecked' }]);
 });
 

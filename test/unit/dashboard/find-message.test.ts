@@ -4,7 +4,7 @@ import { messagesNamed } from '../../../src/dashboard/search/find-message.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 
 test.each([
-  ['UNKNOWN_OPERATION', undefined],
+  ['BAD_REQUEST', undefined],
   ['NO_ROUTE', 'NO_ROUTE'],
 ] as const)('a search whose look-up of a deduplication key gets %s has the failure %s', async (code, expected) => {
   const cluster = {

@@ -268,13 +268,6 @@ test('a group whose next message expires in its broker group is the first proble
   expect([await kindsIfExpiringAt('a'), await kindsIfExpiringAt('b')]).toEqual([['retentionNear bad'], []]);
 });
 
-test('brokers of a release without diagnoses give pages without findings', async () => {
-  cluster.groups.before = (_, op) => {
-    if (op === Op.diagnose) throw new LedgerError('UNKNOWN_OPERATION');
-  };
-  expect(await page('overview')).toMatchObject({ problems: [], failed: [] });
-});
-
 test('a broker group that the other site has replaced is not reported as slow', async () => {
   cluster.views = [replica('b', 1, { role: 'leader', isSuperseded: true })];
   cluster.groups.before = (brokerName) => {

@@ -3,6 +3,7 @@ import { expect, test, vi } from 'vitest';
 import { MAX_ALL_UNFINISHED_FRAMES, MAX_UNFINISHED_FRAMES } from '../../../src/gateway/large-frames.ts';
 import { ERRORS } from '../../../src/protocol/errors.ts';
 import { Op, PushKind } from '../../../src/protocol/operations.ts';
+import { newTopic } from '../../tools/support/topic-requests.ts';
 import { JOIN, QUEUES, shapeOf, world } from './large-world.ts';
 
 test('a large assignment takes many turns; later frames of its session follow it, and other sessions do not wait', async () => {
@@ -206,13 +207,7 @@ test('a stopping gateway closes a connection when its unfinished frames are sent
 test('a request whose answer cannot be built is refused', async () => {
   const { leader, client } = await world();
   const { ask, read } = client();
-  leader.ask(leader.session(), Op.topicCreate, {
-    topic: 'U',
-    queues: 1,
-    perm: 6,
-    messageType: 'normal',
-    replication: 2,
-  });
+  leader.ask(leader.session(), Op.topicPut, newTopic(leader, 'U'));
   leader.join(leader.session(), 'g', 'm', ['U']);
   vi.spyOn(leader.machine.topics, 'queue').mockImplementation(() => {
     throw new Error('defect');

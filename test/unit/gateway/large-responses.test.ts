@@ -6,6 +6,7 @@ import type { QueueState } from '../../../src/broker/topics/state/topics.ts';
 import { LargeResponses, MAX_UNFINISHED_FRAMES } from '../../../src/gateway/large-frames.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { makeBatch } from '../../tools/support/fake-broker.ts';
+import { newTopic } from '../../tools/support/topic-requests.ts';
 import { JOIN, QUEUES, shapeOf, world } from './large-world.ts';
 
 type Client = ReturnType<Awaited<ReturnType<typeof world>>['client']>;
@@ -128,13 +129,7 @@ test('connections rotate with large lags, and that of a closed connection is not
 
 test('without capacity, lists and large answers wait, and small answers of the same connection pass them', async () => {
   const { leader, client, relieve } = await crowded();
-  leader.ask(leader.session(), Op.topicCreate, {
-    topic: 'U',
-    queues: 8,
-    perm: 6,
-    messageType: 'normal',
-    replication: 2,
-  });
+  leader.ask(leader.session(), Op.topicPut, newTopic(leader, 'U', { queues: 8 }));
   const { ask, read, session } = client();
   ask(Op.groupJoin, { ...JOIN, group: 'large' });
   ask(Op.route, { topics: times(1_000, (i) => `t${i}`) });

@@ -128,7 +128,7 @@ describe('frame', () => {
       requestId: 5,
       error: { code: 'UNKNOWN_OPERATION' },
     });
-    const frame = encodeFrame([Op.topicDelete, 5, 0, { topic: 't', later: [1] }, [7, 1, 1], 'more']);
+    const frame = encodeFrame([Op.topicUnordered, 5, 0, { topic: 't', later: [1] }, [7, 1, 1], 'more']);
     expect(decodeRequest(frame)).toMatchObject({ body: { topic: 't' } });
   });
 

@@ -10,6 +10,7 @@ import {
 } from '../../../../src/protocol/operations.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import type { FakeSession } from '../../../tools/support/fake-session.ts';
+import { newTopic } from '../../../tools/support/topic-requests.ts';
 import { SecuredBroker } from '../../../unit/broker/access/secured.ts';
 import { REQUESTS } from '../../../unit/protocol/samples.ts';
 
@@ -75,9 +76,6 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
   groupIsolate: SUB_BOTH,
   groupLeave: [['Sub Group:g']],
   queueRange: [['Sub Topic:t'], ['Get Topic:t']],
-  topicCreate: [['Create Topic:t']],
-  topicUpdate: [['Update Topic:t']],
-  topicDelete: [['Delete Topic:t']],
   topicList: 'login',
   topicReadable: 'login',
   topicSeal: [['Update Topic:t']],
@@ -206,8 +204,8 @@ async function ask(name: OperationName, user: string, entries: readonly string[]
 
 function storeHalf({ harness }: SecuredBroker, admin: FakeSession, name: OperationName) {
   const none = { transaction: 0, messageId: '' };
-  if (name === 'topicCreate' || name === 'topicPut') return none;
-  harness.ask(admin, Op.topicCreate, { topic: 't', queues: 8, perm: 6, messageType: 'normal', replication: 2 });
+  if (name === 'topicPut') return none;
+  harness.ask(admin, Op.topicPut, newTopic(harness, 't', { queues: 8 }));
   harness.sent(admin, 't', 0, makeBatch({ producerId: 7, half: 'p' }));
   const [half] = [...harness.machine.transactions.halfMessages.all()];
   if (half === undefined) throw new Error('the half message was not stored');

@@ -14,6 +14,7 @@ import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts'
 import type { FakeSession } from '../../../tools/support/fake-session.ts';
 import { MemoryIds } from '../../../tools/support/fake-stores.ts';
 import { pulledIds } from '../../../tools/support/pulled-ids.ts';
+import { changedTopic, deletedTopic, newTopic } from '../../../tools/support/topic-requests.ts';
 
 const INVISIBLE_MS = 10_000;
 /** Turns of the event loop within which a pop that has something to give is answered. */
@@ -29,7 +30,7 @@ function start(queues = 2): BrokerHarness {
   );
   broker.replica.leadReady();
   broker.replica.settle();
-  broker.ask(broker.session(), Op.topicCreate, { topic: 'T', queues, perm: 6, messageType: 'normal', replication: 2 });
+  broker.ask(broker.session(), Op.topicPut, newTopic(broker, 'T', { queues }));
   return broker;
 }
 
@@ -160,7 +161,7 @@ describe('pop', () => {
         [1, 0, 1],
       ]);
       // An added queue is read from its first message, although the group began at the end of the others.
-      broker.ask(session, Op.topicUpdate, { topic: 'T', queues: 3, perm: -1, replication: -1 });
+      broker.ask(session, Op.topicPut, changedTopic(broker, 'T', { queues: 3 }));
       fill(broker, 2, 2, 7);
       expect(await pop(broker, session, request)).toMatchObject({ queueId: 2, baseOffset: 0, count: 2 });
     },
@@ -538,8 +539,8 @@ describe('pop', () => {
     );
     broker.replica.settle();
     const operator = broker.session();
-    broker.request(operator, Op.topicDelete, { topic: 'T' });
-    broker.request(operator, Op.topicCreate, { topic: 'T', queues: 1, perm: 6, messageType: 'normal', replication: 2 });
+    broker.request(operator, Op.topicPut, deletedTopic(broker, 'T'));
+    broker.request(operator, Op.topicPut, newTopic(broker, 'T'));
     broker.replica.settle();
     expect(sessions.map((session, i) => session.answers.get(parked[i] as number))).toEqual(
       parked.map(() => 'TOPIC_NOT_FOUND'),

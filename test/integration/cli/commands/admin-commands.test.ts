@@ -83,11 +83,13 @@ describe('administration', () => {
     });
   });
 
-  test('cluster status shows the version of each replica, and 0.1.0 for one that reports none', async () => {
+  test('cluster status shows the version of each replica', async () => {
     const script: Script = (replicaId, request) =>
-      request.op === Op.raftStatus && replicaId === 3 ? raftStatus(3, 2, { version: '0.3.1' }) : undefined;
+      request.op === Op.raftStatus
+        ? raftStatus(replicaId, 2, { version: replicaId === 3 ? '0.8.0' : '0.7.0' })
+        : undefined;
     const ran = await ask(script, ['cluster', 'status']);
-    expect(ran.stdout.match(/\S+$/gm)?.slice(1)).toEqual(['VERSION', '0.1.0', '0.1.0', '0.3.1']);
+    expect(ran.stdout.match(/\S+$/gm)?.slice(1)).toEqual(['VERSION', '0.7.0', '0.7.0', '0.8.0']);
   });
 
   test('cluster status without a leader exits 1 and says which group', async () => {
@@ -162,16 +164,6 @@ describe('administration', () => {
       queues: 2,
       perm: 'rw',
       groups: [{ brokerName: 'a', error: null }],
-    });
-    await brokers?.close();
-    // A group of feature level 1 knows its own topics only.
-    const older: Script = (_replica, request) => {
-      if (request.op === Op.topicList) return { topics: [] };
-      if (request.op === Op.topicPut) return 'FEATURE_LEVEL';
-      return request.op === Op.topicCreate ? TOPIC : undefined;
-    };
-    expect(json(await ask(older, ['topic', 'create', 'orders', '--queues', '2', '--json']))).toMatchObject({
-      queues: 2,
     });
   });
 

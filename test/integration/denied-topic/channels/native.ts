@@ -219,8 +219,6 @@ const CHANGES = {
   moveKeysOut: changes(topic),
   moveKeysIn: changes(topic),
 
-  topicCreate: changes(topic),
-  topicUpdate: changes((t) => ({ ...topic(t), perm: 6 })),
   topicSeal: changes(topic),
   topicUnordered: changes(topic),
   topicPut: changes(
@@ -229,7 +227,6 @@ const CHANGES = {
     (t) => ({ ...record(t), version: 9, replaces: t.topicNumber }),
     (t) => ({ ...record(t), version: 9, deleted: true }),
   ),
-  topicDelete: changes(topic),
 
   retentionSet: changes((t) => ({ ...cluster(t), name: t.topic })),
   retentionRemove: changes((t) => ({ ...cluster(t), name: t.topic })),

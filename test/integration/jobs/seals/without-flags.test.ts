@@ -5,7 +5,7 @@ import { assertApplied } from '../../../../src/client/admin/topic-admin.ts';
 import { SEAL_MS } from '../../../../src/protocol/operations/seals.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { seedsOr } from '../../../tools/seeds/chosen.ts';
-import { GROUPS, type Handle, inLab, type Lab, range } from './lab.ts';
+import { type Handle, inLab, type Lab, range } from './lab.ts';
 
 const topic = 'orders';
 const group = topic;
@@ -184,27 +184,6 @@ describe('a topic that cannot be sealed changes all the same, and the outcome sa
       });
       expect(await queuesOf(lab)).toEqual([[2, 5]]);
     }));
-
-  test('while one of them is at feature level 12', () =>
-    inLab(
-      5,
-      async (lab) => {
-        for (const name of GROUPS) await lab.ask(name, Op.featureLevelRaise, { level: name === 'b' ? 12 : 13 });
-        await create(lab);
-        await lab.app.admin().createTopic('mails', { queues: 1 }, ['b']);
-        await lab.app.jobs('mails').register();
-
-        const outcomes = [await lab.topics.update(topic, { queues: 5 }), ...(await lab.topics.drain('b'))];
-        for (const outcome of outcomes) assertApplied(outcome);
-        expect(outcomes.map(({ unfenced }) => unfenced)).toEqual(
-          range(3).map(() => 'broker group b is below feature level 13'),
-        );
-
-        await lab.app.admin().updateTopic(topic, { queues: 6 });
-        expect(lab.warnings).toEqual([expect.stringContaining('fencing tokens may have fallen')]);
-      },
-      { featureLevelAutoRaise: 'off' },
-    ));
 
   test('if the command stalls each time until the topic is reopened', () =>
     inLab(6, async (lab) => {

@@ -95,13 +95,3 @@ test.each([
 ] as const)('%s suffices for %s', (action, _, heard, here, sent) => {
   expect(put([`${action} Topic:*`], heard, here, sent)).toEqual({ replication: 2 });
 });
-
-test('a topic of this group alone needs Delete as well if another group has one of the name', () => {
-  const broker = new SecuredBroker();
-  const { harness } = broker;
-  harness.routing.publishTopic({ ...COMMON, name: 'orders', ...FOREIGN }, 1);
-  broker.put('u', ['Create Topic:*']);
-  const create = { topic: 'orders', queues: 1, perm: 6, messageType: 'normal', replication: 2 } as const;
-  expect(harness.ask(harness.session('u'), Op.topicCreate, create)).toBe('NO_PERMISSION');
-  expect(harness.ask(harness.session('admin'), Op.topicCreate, create)).toMatchObject({ topic: 'orders' });
-});

@@ -8,6 +8,7 @@ import { Property } from '../../../../src/protocol/properties.ts';
 import { tagHash } from '../../../../src/protocol/tag-hash.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import { INVISIBLE_MS, offsetsOf, PopBroker } from '../../../tools/support/pop-broker.ts';
+import { deletedTopic } from '../../../tools/support/topic-requests.ts';
 
 const GROUP = { group: 'g' };
 const NO_LIMIT: TopicLimit = { topic: 'T', messages: 0, perMs: 1_000, concurrency: 0, part: 0, parts: 1 };
@@ -358,7 +359,7 @@ describe('the table', () => {
     const before = broker.listed();
     broker.failOver();
     expect(broker.listed()).toEqual(before);
-    broker.ask(broker.operator, Op.topicDelete, { topic: 'T' });
+    broker.ask(broker.operator, Op.topicPut, deletedTopic(broker, 'T'));
     expect(broker.listed()).toMatchObject({ settings, limits: [] });
     expect(broker.limit({ messages: 1 })).toBe('TOPIC_NOT_FOUND');
     expect(broker.ask(broker.operator, Op.groupDelete, { ...GROUP, deadLetters: false })).toEqual({ deadLetters: 0 });

@@ -8,6 +8,7 @@ import { Property } from '../../../../src/protocol/properties.ts';
 import { BatchFlag } from '../../../../src/protocol/record-batch.ts';
 import { offlineState } from '../../../../src/reader/offline-state.ts';
 import { type BatchOptions, BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
+import { changedTopic, deletedTopic, newTopic } from '../../../tools/support/topic-requests.ts';
 
 const DUPLICATE = [0, DROPPED];
 const FULL = [ERRORS.TOO_MANY.number, -1];
@@ -93,7 +94,7 @@ describe('deduplication', () => {
   test('replication `leader` waits for apply, for the keyed batch and for the one behind it', () => {
     const group = new Group();
     const { harness, session } = group;
-    harness.ask(session, Op.topicUpdate, { topic: 'T', queues: -1, perm: -1, replication: ReplicationMode.leader });
+    harness.ask(session, Op.topicPut, changedTopic(harness, 'T', { replication: ReplicationMode.leader }));
     const plain = (sequence: number): number => harness.send(session, 'T', 0, makeBatch({ producerId: 7, sequence }));
     const ids = [plain(0), group.propose(keyed('k', 10, { producerId: 7, sequence: 1 })), plain(2)];
     expect(ids.map((id) => session.answers.has(id))).toEqual([true, false, false]);
@@ -143,9 +144,9 @@ describe('deduplication', () => {
     // The first row of k99 is still there when the key is taken again.
     expect([group.send(keyed('k99')), harness.machine.dedupKeys.size]).toEqual([[0, 100], 37]);
     expect([group.send(keyed('k99')), harness.machine.dedupKeys.size]).toEqual([DUPLICATE, 1]);
-    harness.ask(session, Op.topicDelete, { topic: 'T' });
+    harness.ask(session, Op.topicPut, deletedTopic(harness, 'T'));
     expect(harness.machine.dedupKeys.size).toBe(0);
-    harness.ask(session, Op.topicCreate, { topic: 'T', queues: 1, perm: 6, messageType: 'normal', replication: 2 });
+    harness.ask(session, Op.topicPut, newTopic(harness, 'T'));
     expect(group.send(keyed('k99'))).toEqual([0, 0]);
   });
 

@@ -11,6 +11,7 @@ import { BatchFlag } from '../../../../src/protocol/record-batch.ts';
 import { encodeBatch } from '../../../../src/protocol/record-batch-encoder.ts';
 import { EntryType } from '../../../../src/replica/types.ts';
 import { pulledIds } from '../../../tools/support/pulled-ids.ts';
+import { newTopic } from '../../../tools/support/topic-requests.ts';
 import { DAY, FilledLog, HOUR, idOf } from '../filled-log.ts';
 import { TimerHarness } from './timer-harness.ts';
 
@@ -133,13 +134,7 @@ test('a far timer that makes room for another does not load due ones again that 
 
   // A cancellation is in flight, so the first entry is refused, and its timers return to the heap.
   replica.passTime(1);
-  broker.request(session, Op.topicCreate, {
-    topic: 'other',
-    queues: 1,
-    perm: 6,
-    messageType: 'normal',
-    replication: 0,
-  });
+  broker.request(session, Op.topicPut, newTopic(broker, 'other', { replication: 0 }));
   broker.request(session, Op.delayCancel, { id: idOf(0), topic: 'T' });
   await turns();
   clock.advance(1);

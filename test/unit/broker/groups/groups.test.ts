@@ -8,6 +8,7 @@ import { Op, type ResponseBody } from '../../../../src/protocol/operations.ts';
 import { EntryType } from '../../../../src/replica/types.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
 import type { FakeSession } from '../../../tools/support/fake-session.ts';
+import { changedTopic, deletedTopic, newTopic } from '../../../tools/support/topic-requests.ts';
 
 const QUEUES = 6;
 const ids = (queues: readonly { queueId: number }[]): number[] =>
@@ -248,7 +249,7 @@ describe('consumer groups', () => {
     const broker = start();
     const a = broker.session();
     const { epoch } = broker.join(a, 'g', 'a@1');
-    broker.ask(a, Op.topicUpdate, { topic: 'T', queues: 8, perm: -1, replication: -1 });
+    broker.ask(a, Op.topicPut, changedTopic(broker, 'T', { queues: 8 }));
     expect((a.pushes.at(-1) as Assignment).queues).toHaveLength(8);
     const { assignment } = broker.ask(a, Op.groupHeartbeat, {
       group: 'g',
@@ -260,14 +261,14 @@ describe('consumer groups', () => {
     expect(broker.ask(a, Op.groupHeartbeat, { group: 'g', member: 'a@1', epoch: current })).toEqual({
       assignment: null,
     });
-    broker.ask(a, Op.topicDelete, { topic: 'T' });
+    broker.ask(a, Op.topicPut, deletedTopic(broker, 'T'));
     expect((a.pushes.at(-1) as Assignment).queues).toEqual([]);
   });
 
   test('bad joins: names, topics, a subscription unlike the others', () => {
     const broker = start();
     const [a, b] = [broker.session(), broker.session()];
-    broker.ask(a, Op.topicCreate, { topic: 'U', queues: 1, perm: 6, messageType: 'normal', replication: 2 });
+    broker.ask(a, Op.topicPut, newTopic(broker, 'U'));
     expect(broker.join(a, 'no good', 'a@1')).toBe('BAD_NAME');
     expect(broker.join(a, 'g', '')).toBe('BAD_NAME');
     expect(broker.join(a, 'g', 'a@1', ['nope'])).toBe('TOPIC_NOT_FOUND');

@@ -3,6 +3,7 @@ import { LOCK_MS } from '../../../../src/broker/groups/lock-service.ts';
 import { ERRORS } from '../../../../src/protocol/errors.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
+import { newTopic } from '../../../tools/support/topic-requests.ts';
 
 const QUEUE = { topic: 'T', queueId: 0 };
 
@@ -13,7 +14,7 @@ class Broker extends BrokerHarness {
     super();
     this.replica.leadReady();
     this.replica.settle();
-    this.ask(this.gateway, Op.topicCreate, { topic: 'T', queues: 2, perm: 6, messageType: 'normal', replication: 2 });
+    this.ask(this.gateway, Op.topicPut, newTopic(this, 'T', { queues: 2 }));
     this.sent(this.gateway, 'T', 0, makeBatch({ count: 5 }));
   }
 

@@ -4,6 +4,7 @@ import { StateLimits } from '../../../../src/broker/limits.ts';
 import { LevelOf } from '../../../../src/broker/settings/state/feature-level.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
+import { deletedTopic } from '../../../tools/support/topic-requests.ts';
 
 const BEGUN = { startedMs: 2 ** 40, layout: 7, isFinished: false };
 const FINISHED = { ...BEGUN, isFinished: true };
@@ -41,7 +42,7 @@ test('a finished run outlasts a month and a snapshot', () => {
 test('a deleted topic leaves no rows', () => {
   const broker = ready();
   record(broker, FINISHED);
-  broker.ask(broker.session(), Op.topicDelete, { topic: 'T' });
+  broker.ask(broker.session(), Op.topicPut, deletedTopic(broker, 'T'));
   expect(broker.machine.imports.pack()).toEqual([]);
 });
 

@@ -5,6 +5,7 @@ import { Op, type ResponseBody } from '../../../../src/protocol/operations.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
 import type { FakeSession } from '../../../tools/support/fake-session.ts';
 import type { MemoryQueue } from '../../../tools/support/fake-stores.ts';
+import { changedTopic, deletedTopic, newTopic } from '../../../tools/support/topic-requests.ts';
 
 type From = 'young' | 'first' | 'last';
 
@@ -96,7 +97,7 @@ describe('where a new group begins', () => {
     await join(broker, 'm', 'last');
     const session = broker.session();
     broker.ask(session, Op.groupLeave, { group: 'g', member: 'm' });
-    broker.ask(session, Op.topicUpdate, { topic: 'T', queues: 3, perm: -1, replication: -1 });
+    broker.ask(session, Op.topicPut, changedTopic(broker, 'T', { queues: 3 }));
     broker.sent(session, 'T', 2, makeBatch({ count: 4 }));
     expect(offsetsOf(await join(broker, 'm', 'last'))).toEqual([5, 5, 0]);
   });
@@ -107,7 +108,7 @@ describe('where a new group begins', () => {
     const leave = (broker: BrokerHarness): unknown =>
       broker.ask(broker.session(), Op.groupLeave, { group: 'g', member: 'm' });
     const addQueue = (broker: BrokerHarness, queues: number): void => {
-      broker.ask(broker.session(), Op.topicUpdate, { topic: 'T', queues, perm: -1, replication: -1 });
+      broker.ask(broker.session(), Op.topicPut, changedTopic(broker, 'T', { queues }));
       broker.sent(broker.session(), 'T', queues - 1, makeBatch({ count: 4 }));
     };
 
@@ -142,14 +143,8 @@ describe('where a new group begins', () => {
     test('a topic that was created again is a new one', async () => {
       const broker = start();
       reset(broker, 0, 5);
-      broker.ask(broker.session(), Op.topicDelete, { topic: 'T' });
-      broker.ask(broker.session(), Op.topicCreate, {
-        topic: 'T',
-        queues: 2,
-        perm: 6,
-        messageType: 'normal',
-        replication: 2,
-      });
+      broker.ask(broker.session(), Op.topicPut, deletedTopic(broker, 'T'));
+      broker.ask(broker.session(), Op.topicPut, newTopic(broker, 'T', { queues: 2 }));
       broker.sent(broker.session(), 'T', 1, makeBatch({ count: 3 }));
       expect(offsetsOf(await join(broker, 'm', 'last'))).toEqual([0, 3]);
     });

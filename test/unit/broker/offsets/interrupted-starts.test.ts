@@ -2,6 +2,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
+import { changedTopic } from '../../../tools/support/topic-requests.ts';
 
 /** Three entries of start offsets. The next leader still commits the second one. */
 const QUEUES = 8_100;
@@ -53,6 +54,6 @@ test('a group begins at the end of every queue, also if the leader changes while
 test('it still gets all messages of queues that were added after it began', async () => {
   const broker = BrokerHarness.ready({ T: 1 });
   broker.machine.groups.setOffset('g', 1, 0, 0);
-  broker.ask(broker.session(), Op.topicUpdate, { topic: 'T', queues: QUEUES, perm: -1, replication: -1 });
+  broker.ask(broker.session(), Op.topicPut, changedTopic(broker, 'T', { queues: QUEUES }));
   expect(await joinAcrossFailover(broker, [1, QUEUES - 2, QUEUES - 1])).toEqual([0, 0, 0]);
 });

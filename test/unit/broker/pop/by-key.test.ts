@@ -17,6 +17,7 @@ import { Property } from '../../../../src/protocol/properties.ts';
 import { EntryType } from '../../../../src/replica/types.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import { BY_KEY, INVISIBLE_MS, offsetsOf, PopBroker } from '../../../tools/support/pop-broker.ts';
+import { deletedTopic } from '../../../tools/support/topic-requests.ts';
 
 const FAILED = { state: 'failed', invisibleMs: 1_000 } as const;
 
@@ -237,7 +238,7 @@ describe('limits', () => {
   );
 
   test.each([
-    ['topic', (broker: KeyBroker) => broker.ask(broker.consumer, Op.topicDelete, { topic: 'T' })],
+    ['topic', (broker: KeyBroker) => broker.ask(broker.consumer, Op.topicPut, deletedTopic(broker, 'T'))],
     ['group', (broker: KeyBroker) => broker.ask(broker.consumer, Op.groupDelete, { group: 'g', deadLetters: false })],
   ])('the deletion of a %s frees the room of its messages', async (_kind, remove) => {
     const broker = brokerWith('aaa');

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import type { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { INVISIBLE_MS, PopBroker } from '../../../tools/support/pop-broker.ts';
+import { deletedTopic } from '../../../tools/support/topic-requests.ts';
 
 const inProgress = (broker: PopBroker, state: BrokerStateMachine = broker.machine): number =>
   state.pop.inProgress('g', 1, broker.replica.logTimeMs()).messages;
@@ -43,6 +44,6 @@ test('a message is in progress until its invisible time ends, and again from its
   expect(inProgress(broker)).toBe(4);
   broker.ask(session, Op.groupResetOffset, { group: 'g', topic: 'T', queueId: 1, offset: 0 });
   expect(inProgress(broker)).toBe(1);
-  broker.ask(session, Op.topicDelete, { topic: 'T' });
+  broker.ask(session, Op.topicPut, deletedTopic(broker, 'T'));
   expect(inProgress(broker)).toBe(0);
 });

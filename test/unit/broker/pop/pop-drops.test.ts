@@ -4,6 +4,7 @@ import type { BrokerStateMachine } from '../../../../src/broker/state/state-mach
 import type { TopicState } from '../../../../src/broker/topics/state/topics.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { type AppliedEntry, EntryType } from '../../../../src/replica/types.ts';
+import { newTopic } from '../../../tools/support/topic-requests.ts';
 import { TimerHarness } from '../delay/timer-harness.ts';
 
 const QUEUES = 1_100;
@@ -47,13 +48,7 @@ test('a repeated deletion leaves the topic that has the name by then, and keeps 
   const body = encodeCommand({ type: 'once', client: 1, number: 1, open: 1, redo: false, note: [], command });
   broker.replica.propose(EntryType.command, 0, 0, 0, body);
   broker.replica.settle();
-  broker.ask(broker.session(), Op.topicCreate, {
-    topic: 'T',
-    queues: 2 * QUEUES,
-    perm: 6,
-    messageType: 'normal',
-    replication: 2,
-  });
+  broker.ask(broker.session(), Op.topicPut, newTopic(broker, 'T', { queues: 2 * QUEUES }));
   const topic = machine.topics.named('T') as TopicState;
   machine.pop.unpack(topic.queues.map(({ queueId }) => ['g', topic.id, queueId, 0, []]));
   machine.transactions.unpack(halfMessagesOf(topic, machine.logTimeMs));

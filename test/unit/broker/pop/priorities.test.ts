@@ -5,6 +5,7 @@ import { Op, type RequestBody } from '../../../../src/protocol/operations.ts';
 import { decodeTopic, encodeTopic } from '../../../../src/routing/record-codec.ts';
 import { resolveTopic } from '../../../../src/routing/topic-routes.ts';
 import { INVISIBLE_MS, offsetsOf, PopBroker } from '../../../tools/support/pop-broker.ts';
+import { changedTopic, deletedTopic } from '../../../tools/support/topic-requests.ts';
 
 /** T has priorities. */
 class PriorityBroker extends PopBroker {
@@ -13,7 +14,7 @@ class PriorityBroker extends PopBroker {
 
   constructor(priorities = 3) {
     super();
-    this.ask(this.session(), Op.topicDelete, { topic: 'T' });
+    this.ask(this.session(), Op.topicPut, deletedTopic(this, 'T'));
     this.created = this.put(priorities, { priorities });
   }
 
@@ -35,10 +36,7 @@ class PriorityBroker extends PopBroker {
     return this.answerOf(Op.topicPut, { ...record, placement, ...fields });
   }
 
-  answerOf<O extends typeof Op.topicPut | typeof Op.topicUpdate>(
-    op: O,
-    body: Parameters<typeof this.request<O>>[2],
-  ): unknown {
+  answerOf<O extends typeof Op.topicPut>(op: O, body: Parameters<typeof this.request<O>>[2]): unknown {
     const id = this.request(this.consumer, op, body);
     this.replica.settle();
     return this.consumer.answers.get(id);
@@ -100,14 +98,13 @@ describe('the record of a topic with priorities', () => {
   test('a change by a client that does not know them keeps them', () => {
     const broker = new PriorityBroker();
     broker.put(3, { version: 2, perm: 4, known: true });
-    broker.answerOf(Op.topicUpdate, { topic: 'T', queues: -1, perm: -1, replication: 3 });
+    broker.answerOf(Op.topicPut, changedTopic(broker, 'T', { replication: 3 }));
     expect(broker.record).toMatchObject({ perm: 4, replication: 3, priorities: 3 });
   });
 
   test('it gets neither more queues nor the type fifo', () => {
     const broker = new PriorityBroker();
-    const update = broker.answerOf(Op.topicUpdate, { topic: 'T', queues: 4, perm: -1, replication: -1 });
-    for (const answer of [update, broker.put(4, { version: 2 })]) expect(JSON.stringify(answer)).toMatch(/BAD_REQUEST/);
+    expect(JSON.stringify(broker.put(4, { version: 2 }))).toMatch(/BAD_REQUEST/);
     expect(JSON.stringify(broker.put(3, { version: 2, messageType: 'fifo' }))).toMatch(/BAD_REQUEST/);
     expect(broker.record).toMatchObject({ version: 1, placement: [{ queues: 3 }] });
   });

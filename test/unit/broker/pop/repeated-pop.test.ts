@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
+import { newTopic } from '../../../tools/support/topic-requests.ts';
 
 test('a pop that is repeated over another connection is answered when the first connection closes', async () => {
   const broker = new BrokerHarness(
@@ -13,7 +14,7 @@ test('a pop that is repeated over another connection is answered when the first 
   broker.replica.leadReady();
   broker.replica.settle();
   const [first, second, other] = [broker.session(), broker.session(), broker.session()];
-  broker.ask(other, Op.topicCreate, { topic: 'T', queues: 1, perm: 6, messageType: 'normal', replication: 2 });
+  broker.ask(other, Op.topicPut, newTopic(broker, 'T'));
   const turns = async () => {
     for (let i = 0; i < 20; i++) {
       broker.replica.settle();

@@ -5,6 +5,7 @@ import { Op } from '../../../../src/protocol/operations.ts';
 import { tagHash } from '../../../../src/protocol/tag-hash.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import { BY_KEY, INVISIBLE_MS, PopBroker, placesOf } from '../../../tools/support/pop-broker.ts';
+import { deletedTopic } from '../../../tools/support/topic-requests.ts';
 
 const MANY = { maxQueues: 64 } as const;
 const WAITING = { ...MANY, waitMs: 20_000 } as const;
@@ -36,7 +37,7 @@ function withPriorities(counts: readonly number[]) {
     replication: 2,
     deleted: false,
   } as const;
-  broker.ask(worker, Op.topicDelete, { topic: 'T' });
+  broker.ask(worker, Op.topicPut, deletedTopic(broker, 'T'));
   broker.ask(worker, Op.topicPut, { ...record, placement, priorities: counts.length });
   counts.forEach((count, queueId) => {
     if (count > 0) broker.fill(count, queueId);

@@ -9,6 +9,7 @@ import { Op } from '../../../../src/protocol/operations.ts';
 import { Batch, Codec, sealBatch } from '../../../../src/protocol/record-batch.ts';
 import { encodeBatch } from '../../../../src/protocol/record-batch-encoder.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
+import { changedTopic, deletedTopic, newTopic } from '../../../tools/support/topic-requests.ts';
 
 describe('sends', () => {
   test('the ack comes when the entry is applied, not before', () => {
@@ -72,13 +73,7 @@ describe('sends', () => {
   test('no topic, no queue, no permission, bad sizes, a busy or full replica: each its code, nothing proposed', () => {
     const broker = BrokerHarness.ready();
     const session = broker.session();
-    broker.ask(session, Op.topicCreate, {
-      topic: 'readOnly',
-      queues: 1,
-      perm: 4,
-      messageType: 'normal',
-      replication: 2,
-    });
+    broker.ask(session, Op.topicPut, newTopic(broker, 'readOnly', { perm: 4 }));
     const entries = broker.replica.positions.length;
     expect(broker.sent(session, 'nope', 0, makeBatch())[0]).toBe(ERRORS.TOPIC_NOT_FOUND.number);
     expect(broker.sent(session, 'T', 4, makeBatch())[0]).toBe(ERRORS.QUEUE_NOT_FOUND.number);
@@ -108,7 +103,7 @@ describe('sends', () => {
   test('a topic deleted under a send: apply refuses it, alike on every replica', () => {
     const broker = BrokerHarness.ready();
     const session = broker.session();
-    const gone = broker.request(session, Op.topicDelete, { topic: 'T' });
+    const gone = broker.request(session, Op.topicPut, deletedTopic(broker, 'T'));
     const id = broker.send(session, 'T', 0, makeBatch());
     broker.replica.commit();
     expect(session.answers.get(gone)).toEqual({});
@@ -146,7 +141,7 @@ describe('sends', () => {
   test('leader: acknowledged at once without an offset, only while the quorum is fresh and the sequence passes', () => {
     const broker = BrokerHarness.ready();
     const session = broker.session();
-    broker.ask(session, Op.topicUpdate, { topic: 'T', queues: -1, perm: -1, replication: ReplicationMode.leader });
+    broker.ask(session, Op.topicPut, changedTopic(broker, 'T', { replication: ReplicationMode.leader }));
     const send = (sequence: number) => broker.send(session, 'T', 0, makeBatch({ producerId: 5, sequence }));
     const time = broker.replica.logTimeMs();
     const first = send(0);
@@ -169,7 +164,7 @@ describe('sends', () => {
   test('leader: whose state may be forgotten before the batch is applied waits for the verdict', () => {
     const broker = BrokerHarness.ready({});
     const session = broker.session();
-    broker.ask(session, Op.topicCreate, { topic: 'quick', queues: 1, perm: 6, messageType: 'normal', replication: 1 });
+    broker.ask(session, Op.topicPut, newTopic(broker, 'quick', { replication: 1 }));
     const { producers, topics } = broker.machine;
     const send = (producerId: number, sequence: number): number =>
       broker.send(session, 'quick', 0, makeBatch({ producerId, sequence }), ReplicationMode.leader);
@@ -207,7 +202,7 @@ describe('sends', () => {
     const session = broker.session();
     const queue = broker.machine.topics.named('T')?.queues[0] as QueueState;
     const proposed = vi.spyOn(UncommittedSequences.prototype, 'proposed');
-    broker.request(session, Op.topicDelete, { topic: 'T' });
+    broker.request(session, Op.topicPut, deletedTopic(broker, 'T'));
     broker.send(session, 'T', 0, makeBatch({ producerId: 5 }));
     const [uncommitted] = proposed.mock.contexts as UncommittedSequences[];
     proposed.mockRestore();

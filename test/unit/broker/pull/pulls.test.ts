@@ -4,6 +4,7 @@ import type { PullResponse } from '../../../../src/protocol/operations/pull.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { tagHash } from '../../../../src/protocol/tag-hash.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
+import { deletedTopic } from '../../../tools/support/topic-requests.ts';
 
 const tick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 const bodyOf = (answer: unknown): PullResponse => answer as PullResponse;
@@ -175,7 +176,7 @@ describe('pulls', () => {
     const broker = BrokerHarness.ready();
     const session = broker.session();
     const held = broker.pull(session, { waitMs: 30_000 });
-    broker.ask(session, Op.topicDelete, { topic: 'T' });
+    broker.ask(session, Op.topicPut, deletedTopic(broker, 'T'));
     expect(session.answers.get(held)).toBe('TOPIC_NOT_FOUND');
   });
 

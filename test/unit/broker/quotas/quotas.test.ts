@@ -8,6 +8,7 @@ import type { Quota } from '../../../../src/protocol/operations/quotas.ts';
 import { Op, type ResponseBody } from '../../../../src/protocol/operations.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
 import { FakeSession } from '../../../tools/support/fake-session.ts';
+import { deletedTopic, newTopic } from '../../../tools/support/topic-requests.ts';
 
 const NONE = { each: false, bytesPerSecond: -1, messagesPerSecond: -1, connections: -1, topics: -1 };
 const client = (name: string, more: Partial<Quota>): Quota => ({ kind: 'client', name, ...NONE, ...more });
@@ -228,14 +229,13 @@ describe('quotas', () => {
     const broker = ready({ other: 1 });
     const admin = broker.session();
     broker.ask(admin, Op.quotaSet, namespace('shop', { topics: 2, messagesPerSecond: 4 }));
-    const create = (topic: string): unknown =>
-      broker.ask(admin, Op.topicCreate, { topic, queues: 1, perm: 6, messageType: 'normal', replication: 2 });
+    const create = (topic: string): unknown => broker.ask(admin, Op.topicPut, newTopic(broker, topic));
     expect(create('shop%a')).toMatchObject({ topic: 'shop%a' });
     expect(create('shop%b')).toMatchObject({ topic: 'shop%b' });
     expect(create('shop%c')).toBe('QUOTA_EXCEEDED');
     expect(create('shop%a')).toMatchObject({ topic: 'shop%a' });
     expect(create('shopping%c')).toMatchObject({ topic: 'shopping%c' });
-    broker.ask(admin, Op.topicDelete, { topic: 'shop%a' });
+    broker.ask(admin, Op.topicPut, deletedTopic(broker, 'shop%a'));
     expect(create('shop%c')).toMatchObject({ topic: 'shop%c' });
     const [one, two] = ['one', 'two'].map((id) => open(broker, id) as FakeSession) as [FakeSession, FakeSession];
     expect(send(broker, one, 'shop%b', 8)[0]).toBe(0);

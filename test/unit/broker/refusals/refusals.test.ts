@@ -8,9 +8,9 @@ import { ERRORS } from '../../../../src/protocol/errors.ts';
 import { Op, type RequestOp, type Requests } from '../../../../src/protocol/operations.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
 import { FakeSession } from '../../../tools/support/fake-session.ts';
+import { changedTopic, newTopic } from '../../../tools/support/topic-requests.ts';
 
 const SRC = join(import.meta.dirname, '../../../../src');
-const TOPIC = { topic: 'U', queues: 1, perm: 6, messageType: 'normal', replication: 0 } as const;
 const JOIN = {
   group: 'g',
   member: 'second',
@@ -35,24 +35,20 @@ function world() {
 describe('refusals name the cause, its value and the remedy', () => {
   test('the limit of queues, at creation and at a change', () => {
     const { broker, session, refusal } = world();
-    broker.ask(session, Op.topicCreate, { ...TOPIC, queues: 60_000 });
-    expect(refusal(Op.topicCreate, { ...TOPIC, topic: 'V', queues: 50_000 })).toMatch(
+    broker.ask(session, Op.topicPut, newTopic(broker, 'U', { queues: 60_000 }));
+    expect(refusal(Op.topicPut, newTopic(broker, 'V', { queues: 50_000 }))).toMatch(
       /^TOO_MANY: V needs 50000 more queues, but broker group \S+ has 60004 of at most 100000: .*--queues.*ledgermq topic delete/,
     );
-    expect(refusal(Op.topicUpdate, { topic: 'T', queues: 50_000, perm: -1, replication: -1 })).toContain(
-      'T needs 49996 more queues',
-    );
+    expect(refusal(Op.topicPut, changedTopic(broker, 'T', { queues: 50_000 }))).toContain('T needs 49996 more queues');
   });
 
   test('topics', () => {
-    const { refusal } = world();
-    expect(refusal(Op.topicCreate, { ...TOPIC, topic: 'T' })).toMatch(
-      /^TOPIC_EXISTS: .* 4 queues, permission rw.*topic update T/,
-    );
-    expect(refusal(Op.topicCreate, { ...TOPIC, queues: 0 })).toContain(
+    const { broker, refusal } = world();
+    expect(refusal(Op.topicPut, newTopic(broker, 'T'))).toMatch(/^TOPIC_CONFLICT: .*topic describe T/);
+    expect(refusal(Op.topicPut, newTopic(broker, 'U', { queues: 0 }))).toContain(
       `1 to ${StateLimits.maxQueuesPerTopic} queues in a broker group, not 0`,
     );
-    expect(refusal(Op.topicUpdate, { topic: 'T', queues: 2, perm: -1, replication: -1 })).toMatch(
+    expect(refusal(Op.topicPut, changedTopic(broker, 'T', { queues: 2 }))).toMatch(
       /has 4 queues .* cannot shrink to 2/,
     );
     expect(refusal(Op.queueRange, { topic: 'T', queueId: 9, timeMs: 0 })).toMatch(
@@ -66,7 +62,7 @@ describe('refusals name the cause, its value and the remedy', () => {
     [{ filterHash: 2 }, 'has other tags or another filter expression for T'],
   ] as const)('a member that differs by %o', (difference, text) => {
     const { broker, session, refusal } = world();
-    broker.ask(session, Op.topicCreate, TOPIC);
+    broker.ask(session, Op.topicPut, newTopic(broker, 'U'));
     broker.ask(session, Op.groupJoin, { ...JOIN, member: 'first', filterHash: 1 });
     const conflict = refusal(Op.groupJoin, { ...JOIN, filterHash: 1, ...difference });
     expect(conflict).toContain(`GROUP_MODE_CONFLICT: member first at ${session.address} of consumer group g ${text}.`);
@@ -81,7 +77,7 @@ describe('refusals name the cause, its value and the remedy', () => {
     expect(cause()).toMatch(/in queue 0 of T, the sequence of this producer is not known/);
     broker.sent(session, 'T', 0, makeBatch({ bodyBytes: 5 * 1024 * 1024 }));
     expect(cause()).toMatch(/setting maxBatchBytes allows \d+/);
-    broker.ask(session, Op.topicUpdate, { topic: 'T', queues: -1, perm: 4, replication: -1 });
+    broker.ask(session, Op.topicPut, changedTopic(broker, 'T', { perm: 4 }));
     broker.sent(session, 'T', 0, makeBatch());
     expect(cause()).toMatch(/T has the permission r; `ledgermq topic update T --perm rw`/);
   });
@@ -96,8 +92,8 @@ describe('refusals name the cause, its value and the remedy', () => {
       topics: NO_LIMIT,
     };
     broker.ask(session, Op.quotaSet, { ...none, kind: 'namespace', name: 'shop', topics: 1, messagesPerSecond: 4 });
-    broker.ask(session, Op.topicCreate, { ...TOPIC, topic: 'shop%a' });
-    expect(refusal(Op.topicCreate, { ...TOPIC, topic: 'shop%b' })).toMatch(
+    broker.ask(session, Op.topicPut, newTopic(broker, 'shop%a'));
+    expect(refusal(Op.topicPut, newTopic(broker, 'shop%b'))).toMatch(
       /namespace shop .* quota of 1 topics; `ledgermq quota set --namespace/,
     );
     for (let i = 0; i < 2; i++) broker.sent(session, 'shop%a', 0, makeBatch({ count: 100 }));

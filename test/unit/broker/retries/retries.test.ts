@@ -14,6 +14,7 @@ import type { FakeSession } from '../../../tools/support/fake-session.ts';
 import { MemoryIds, MemoryQueues } from '../../../tools/support/fake-stores.ts';
 import { packedForm } from '../../../tools/support/packed-form.ts';
 import { pulledIds } from '../../../tools/support/pulled-ids.ts';
+import { newTopic } from '../../../tools/support/topic-requests.ts';
 
 const RETRY = '%RETRY%g';
 const DLQ = '%DLQ%g';
@@ -319,8 +320,8 @@ describe('the retry queue', () => {
     const session = broker.session();
     const epoch = epochOf(join(broker, session), 'T', 0);
     await sendBack(broker, session, { epoch, messages: [failed(1, { delayLevel: -1 })] });
-    expect(broker.ask(session, Op.topicDelete, { topic: DLQ })).toBe('BAD_NAME');
-    expect(broker.ask(session, Op.topicUpdate, { topic: DLQ, queues: 3, perm: -1, replication: -1 })).toBe('BAD_NAME');
+    for (const deleted of [true, false])
+      expect(broker.ask(session, Op.topicPut, { ...newTopic(broker, DLQ), deleted })).toBe('BAD_NAME');
     expect(broker.sent(session, DLQ, 0, makeBatch())).toEqual([ERRORS.NO_PERMISSION.number, -1]);
     expect(references(broker, DLQ)).toHaveLength(1);
   });

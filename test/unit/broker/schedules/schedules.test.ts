@@ -9,6 +9,7 @@ import { Op } from '../../../../src/protocol/operations.ts';
 import { tagHash } from '../../../../src/protocol/tag-hash.ts';
 import { EntryType } from '../../../../src/replica/types.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
+import { changedTopic, deletedTopic } from '../../../tools/support/topic-requests.ts';
 import { NAMED, SchedulingBroker, TEMPLATE } from './scheduling-broker.ts';
 
 const REMOVE = { ...NAMED, isMoved: false };
@@ -119,7 +120,7 @@ describe('a schedule', () => {
   test('waits while the log or its topic takes no messages, and says why', () => {
     const { broker, startMs } = ticking({ missed: 'all' });
     const allow = (perm: number): unknown =>
-      broker.ask(broker.operator, Op.topicUpdate, { topic: 'T', queues: -1, perm, replication: -1 });
+      broker.ask(broker.operator, Op.topicPut, changedTopic(broker, 'T', { perm }));
     broker.replica.refusal = 'tooManyUncommitted';
     broker.run(1_500);
     broker.replica.refusal = null;
@@ -164,7 +165,7 @@ describe('a schedule', () => {
     broker.run(4_000);
     expect(broker.dues(startMs)).toEqual([1_000, 2_000]);
     expect(broker.shown()).toMatchObject({ nextDueMs: 0, upcomingMs: [], overdueMs: 0 });
-    broker.ask(broker.operator, Op.topicDelete, { topic: 'T' });
+    broker.ask(broker.operator, Op.topicPut, deletedTopic(broker, 'T'));
     expect(broker.machine.schedules.size).toBe(0);
   });
 });

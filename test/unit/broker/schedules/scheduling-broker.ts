@@ -5,6 +5,7 @@ import type { ListedSchedule, MessageTemplate, ScheduleTiming } from '../../../.
 import { Op } from '../../../../src/protocol/operations.ts';
 import { EntryType } from '../../../../src/replica/types.ts';
 import { BrokerHarness } from '../../../tools/support/fake-broker.ts';
+import { newTopic } from '../../../tools/support/topic-requests.ts';
 
 export const NAMED = { topic: 'T', name: 's' };
 export const TEMPLATE: MessageTemplate = { bodyBase64: 'Z28=', keys: [], properties: [] };
@@ -37,7 +38,7 @@ export class SchedulingBroker extends BrokerHarness {
   }
 
   createTopic(): void {
-    this.ask(this.operator, Op.topicCreate, { topic: 'T', queues: 4, perm: 6, messageType: 'normal', replication: 2 });
+    this.ask(this.operator, Op.topicPut, newTopic(this, 'T', { queues: 4 }));
   }
 
   set(timing: Partial<ScheduleTiming>, message: Partial<MessageTemplate> = {}, name = 's'): unknown {

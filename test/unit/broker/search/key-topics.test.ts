@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { Op, type ResponseBody } from '../../../../src/protocol/operations.ts';
 import { type BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
+import { newTopic } from '../../../tools/support/topic-requests.ts';
 import { SecuredBroker } from '../access/secured.ts';
 
 async function topicsOf(broker: BrokerHarness, user: string, from = 0): Promise<ResponseBody<'keyTopics'>> {
@@ -20,13 +21,7 @@ function withKeyIn(...topics: readonly string[]): SecuredBroker {
   const secured = new SecuredBroker();
   const broker = secured.harness;
   for (const topic of topics) {
-    broker.ask(broker.session('admin'), Op.topicCreate, {
-      topic,
-      queues: 1,
-      perm: 6,
-      messageType: 'normal',
-      replication: 2,
-    });
+    broker.ask(broker.session('admin'), Op.topicPut, newTopic(broker, topic));
     broker.sent(broker.session('admin'), topic, 0, makeBatch({ keys: [['k']] }));
   }
   return secured;

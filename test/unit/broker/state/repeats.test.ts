@@ -5,6 +5,7 @@ import { OPERATIONS, Op, type RequestOp, type Requests, type Responses } from '.
 import type { RequestKey } from '../../../../src/protocol/request-key.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
 import type { FakeSession } from '../../../tools/support/fake-session.ts';
+import { newTopic } from '../../../tools/support/topic-requests.ts';
 import { userOf } from '../../../tools/support/users.ts';
 import { REQUESTS } from '../../protocol/samples.ts';
 import { delayed } from '../delay/timer-harness.ts';
@@ -222,22 +223,6 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
     },
     meanwhile: leave,
     says: { errors: [0, 15] },
-  },
-  [Op.topicCreate]: {
-    request: () => NEW_TOPIC,
-    meanwhile: async (broker, session) => void (await asked(broker, session, Op.topicDelete, { topic: 'N' })),
-    says: { topic: 'N' },
-  },
-  [Op.topicUpdate]: {
-    request: () => ({ topic: 'T', queues: 2, perm: -1, replication: -1 }),
-    meanwhile: async (broker, session) =>
-      void (await asked(broker, session, Op.topicUpdate, { topic: 'T', queues: 3, perm: 4, replication: -1 })),
-    says: { topic: 'T', perm: 6, placement: [{ brokerName: 'broker-a', queues: 2 }] },
-  },
-  [Op.topicDelete]: {
-    request: () => ({ topic: 'T' }),
-    meanwhile: async (broker, session) =>
-      void (await asked(broker, session, Op.topicCreate, { ...NEW_TOPIC, topic: 'T' })),
   },
   [Op.topicPut]: {
     prepare: async (broker, session) => void (await asked(broker, session, Op.topicPut, { ...RECORD, version: 1 })),
@@ -466,7 +451,7 @@ async function ready(): Promise<BrokerHarness> {
   );
   broker.replica.leadReady();
   await settled(broker);
-  await asked(broker, broker.session(), Op.topicCreate, { ...NEW_TOPIC, topic: 'T' });
+  await asked(broker, broker.session(), Op.topicPut, newTopic(broker, 'T', NEW_TOPIC));
   return broker;
 }
 

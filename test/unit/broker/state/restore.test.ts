@@ -20,6 +20,7 @@ import { FakeReplica } from '../../../tools/support/fake-replica.ts';
 import { FakeRoutes } from '../../../tools/support/fake-routes.ts';
 import { MemoryIds, MemoryQueues } from '../../../tools/support/fake-stores.ts';
 import { yieldEvery } from '../../../tools/support/pacing.ts';
+import { deletedTopic } from '../../../tools/support/topic-requests.ts';
 
 const times = <T>(length: number, make: (i: number) => T): T[] => Array.from({ length }, (_, i) => make(i));
 const bytesOf = (rows: number[][]): Uint8Array => new Uint8Array(Float64Array.from(rows.flat()).buffer);
@@ -253,7 +254,7 @@ test('a second restore deletes a topic that the first one published', () => {
   const source = withTopics();
   const follower = following();
   follower.machine.restore(source.machine.snapshot());
-  source.ask(source.session(), Op.topicDelete, { topic: 't499' });
+  source.ask(source.session(), Op.topicPut, deletedTopic(source, 't499'));
   source.clock.runDeferred();
   expect(source.machine.topics.record('t499')).toBeNull();
   follower.machine.restore(source.machine.snapshot());
@@ -317,7 +318,7 @@ test.each([
   const queue = leader.machine.topics.queue(1, 0) as QueueState;
   vi.spyOn(queue, 'readUnits').mockResolvedValueOnce(0);
   const pull = leader.pull(session, { offset: 0 });
-  if (change === 'is deleted') leader.ask(session, Op.topicDelete, { topic: 'T' });
+  if (change === 'is deleted') leader.ask(session, Op.topicPut, deletedTopic(leader, 'T'));
   else queue.logBegins(3);
   await vi.waitFor(() => expect(session.answers.has(pull)).toBe(true));
   expect(session.answers.get(pull)).toEqual(expected);

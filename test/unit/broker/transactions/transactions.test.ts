@@ -5,6 +5,7 @@ import { DISCARDED_HALF_MESSAGES_TOPIC } from '../../../../src/protocol/names.ts
 import { TRANSACTION_WAIT_MS } from '../../../../src/protocol/operations/transactions.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
+import { deletedTopic, newTopic } from '../../../tools/support/topic-requests.ts';
 import { GROUP, TransactionBroker } from '../../../tools/support/transaction-broker.ts';
 
 describe('half messages and their outcomes', () => {
@@ -86,7 +87,7 @@ describe('half messages and their outcomes', () => {
   test('with leader-only acknowledgements, too, a half message has its number when it is acknowledged', () => {
     const broker = new TransactionBroker();
     const { harness, session } = broker;
-    harness.ask(session, Op.topicCreate, { topic: 'quick', queues: 1, perm: 6, messageType: 'normal', replication: 1 });
+    harness.ask(session, Op.topicPut, newTopic(harness, 'quick', { replication: 1 }));
     const id = harness.send(session, 'quick', 0, makeBatch({ producerId: 5, half: GROUP }), 1);
     expect(session.answers.has(id)).toBe(false);
     harness.replica.settle();
@@ -96,7 +97,7 @@ describe('half messages and their outcomes', () => {
 
   test('what follows a half message is not acknowledged by the leader alone: there may be no capacity for it', () => {
     const { harness, session } = new TransactionBroker();
-    harness.ask(session, Op.topicCreate, { topic: 'quick', queues: 1, perm: 6, messageType: 'normal', replication: 1 });
+    harness.ask(session, Op.topicPut, newTopic(harness, 'quick', { replication: 1 }));
     const { halfMessages } = harness.machine.transactions;
     const others = {
       position: 0,
@@ -148,7 +149,7 @@ describe('half messages and their outcomes', () => {
   test('its topic is deleted: a commit fails with that reason, a rollback is done', () => {
     const broker = new TransactionBroker();
     const [one, two] = [broker.half({}, 'U'), broker.half({}, 'U')];
-    broker.harness.ask(broker.session, Op.topicDelete, { topic: 'U' });
+    broker.harness.ask(broker.session, Op.topicPut, deletedTopic(broker.harness, 'U'));
     expect(broker.harness.machine.transactions.halfMessages.size).toBe(0);
     expect(broker.end(one, 'commit')).toBe('TOPIC_NOT_FOUND');
     expect(broker.end(two, 'rollback')).toBe(-1);
@@ -177,7 +178,7 @@ describe('half messages and their outcomes', () => {
     expect([machine.transactions.ended.size, machine.transactions.halfMessages.size]).toEqual([0, 1]);
     const { restored } = broker.copies();
     const from = replica.appliedIndex() + 1;
-    broker.harness.ask(broker.session, Op.topicDelete, { topic: 'U' });
+    broker.harness.ask(broker.session, Op.topicPut, deletedTopic(broker.harness, 'U'));
     replica.replay(restored, from, replica.appliedIndex());
     expect(machine.transactions.ended.size).toBe(1);
     expect(Buffer.from(restored.snapshot()).equals(Buffer.from(machine.snapshot()))).toBe(true);

@@ -145,16 +145,6 @@ function withoutSeals(port: TopicPort): TopicAdmin {
   return new TopicAdmin({ ...port, askLeader });
 }
 
-test('without seals, a job queue cannot move, and a drain and its undo leave it spread', async () => {
-  const { ask, port, limitsAt } = await cluster();
-  const topics = withoutSeals(port);
-  await ask('a', Op.jobQueueRegister, { topic: 'mails', group: 'mailer', begin: 'first', isTrial: false });
-  await expect(topics.move('mails', 'b')).rejects.toMatchObject({ code: 'FEATURE_LEVEL' });
-  await topics.drain('a');
-  expect(await limitsAt('b')).toMatchObject([{ parts: 2 }]);
-  expect((await topics.open('a'))[0]?.record.placement.map(({ perm }) => perm)).toEqual([undefined, undefined]);
-});
-
 test('without seals, a drain that cannot divide the limit of a job queue changes nothing', async () => {
   const { ask, port, placeOfB } = await cluster(1);
   const topics = withoutSeals(port);

@@ -240,7 +240,7 @@ describe('what the broker says', () => {
   });
 
   test.each([
-    ['FEATURE_LEVEL', 0, 0],
+    ['FEATURE_LEVEL', 1, 0],
     ['NOT_OWNER', 0, 1],
     ['FENCED', 0, 1],
     ['DEADLINE_EXCEEDED', 1, 0],

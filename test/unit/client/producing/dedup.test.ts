@@ -36,16 +36,6 @@ describe('the queue of a deduplication key', () => {
   });
 });
 
-test('a broker that does not know deduplication refuses the keyed message alone', async () => {
-  const group = new ScriptedGroup();
-  const producer = group.client().producer();
-  const messages = [{ body: 'before' }, { body: 'keyed', dedupKey: 'k' }, { body: 'after' }];
-  const sent = Promise.allSettled(messages.map((message) => producer.send({ topic: 't', ...message })));
-  await group.clock.run(1_000);
-  expect((await sent)[1]).toMatchObject({ reason: { code: 'FEATURE_LEVEL' } });
-  expect(group.bodies()).toEqual(['before', 'after']);
-});
-
 describe('messages with keys', () => {
   const numbered = (length: number): string[] => Array.from({ length }, (_, i) => `k${i}`);
 

@@ -242,23 +242,15 @@ test('the option forces either way', async () => {
 });
 
 test.each([
-  ['of an earlier release', null],
+  ['without relays', null],
   ['with maxRelays=0', { maxRelays: 0 }],
 ])('an entry %s is named in a warning and in errors', async (_, relays) => {
   const world = new RelayWorld();
   await world.startAll(() => ({ relays }));
   const [auto, always] = [world.client(), world.client({ relay: 'always' })];
   await world.clock.run(100);
-  const remedy = 'the broker does not relay connections: upgrade it';
+  const remedy = 'the broker does not relay connections: raise its setting maxRelays';
   expect(world.warnings).toEqual([expect.stringContaining(remedy)]);
   for (const { router } of [auto, always]) expect(router.noLeader('a').message).toContain(remedy);
   expect(always.router.leader('a')?.ready).toBe(false);
-});
-
-test('a replica of an earlier release is named in the error', async () => {
-  const world = new RelayWorld();
-  await world.startAll((id) => (id === 2 ? { relays: null } : {}));
-  const core = world.client();
-  await world.clock.run(100);
-  expect(core.router.leader('a')?.trouble).toContain('it is of a release without relays: upgrade it');
 });

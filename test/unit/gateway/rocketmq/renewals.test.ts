@@ -3,15 +3,14 @@ import type { PopReceipts } from '../../../../src/client/pop/pop-receipts.ts';
 import { PoppedDelivery } from '../../../../src/client/pop/popped-delivery.ts';
 import type { RocketMqClient } from '../../../../src/gateway/rocketmq/grpc/client-call.ts';
 import { RENEWED_MS, Renewals } from '../../../../src/gateway/rocketmq/grpc/renewals.ts';
-import { type ErrorCode, LedgerError } from '../../../../src/protocol/errors.ts';
+import { LedgerError } from '../../../../src/protocol/errors.ts';
 import { ManualClock } from '../../../tools/support/manual-clock.ts';
 
 const HEARTBEAT_MS = 10_000;
 /** Broker groups that keep receipts valid, that have an earlier feature level, and that have an earlier release. */
-const REFUSALS = [undefined, 'FEATURE_LEVEL', 'UNKNOWN_OPERATION'] as const;
 
-/** A push consumer with one message. @param refusal the broker group's answer to every popRenew */
-function start(refusal?: ErrorCode) {
+/** A push consumer with one message. */
+function start() {
   const clock = new ManualClock();
   const gone = new AbortController();
   const client = {
@@ -35,7 +34,6 @@ function start(refusal?: ErrorCode) {
   const renewals = new Renewals(clock);
   const delivery = new PoppedDelivery(0, { queueId: 0, checkpoint: 1, offset: 0 }, receipts);
   renewals.hold(new Map([['m', delivery]]), client as RocketMqClient, async ({ invisibleMs, isHeard }) => {
-    if (refusal !== undefined) throw new LedgerError(refusal);
     if (isHeard) await receipts.change(delivery.receipt, invisibleMs, true);
     return isHeard;
   });
@@ -48,22 +46,22 @@ function start(refusal?: ErrorCode) {
   return { renewals, pass, changes, refusals, leave: () => gone.abort() };
 }
 
-test.each(REFUSALS)('a message stays invisible while its consumer lives, until it is released: %s', async (refusal) => {
-  const { renewals, pass, changes } = start(refusal);
+test('a message stays invisible while its consumer lives, until it is released', async () => {
+  const { renewals, pass, changes } = start();
   await pass(200_000, true);
   const times = [0, ...changes.map(([atMs]) => atMs)];
   expect(changes.map(([, invisibleMs]) => invisibleMs)).toEqual(changes.map(() => RENEWED_MS));
   expect(changes.length).toBeGreaterThanOrEqual(4);
   expect(Math.max(...times.slice(1).map((atMs, i) => atMs - (times[i] as number)))).toBeLessThan(RENEWED_MS);
-  expect(renewals.get('m')?.receipt.checkpoint).toBe(refusal === undefined ? 1 : 1 + changes.length);
+  expect(renewals.get('m')?.receipt.checkpoint).toBe(1);
   renewals.release('m');
   changes.length = 0;
   await pass(200_000, true);
   expect(changes).toEqual([]);
 });
 
-test.each(REFUSALS)('a consumer that hangs as a whole keeps its messages for their time only: %s', async (refusal) => {
-  const { renewals, pass, changes } = start(refusal);
+test('a consumer that hangs as a whole keeps its messages for their time only', async () => {
+  const { renewals, pass, changes } = start();
   await pass(200_000, false);
   expect(changes).toEqual([]);
   expect(renewals.get('m')).toBeUndefined();
@@ -77,8 +75,8 @@ test('the messages of a consumer that has left are visible soon', async () => {
   expect(changes[0]?.[0]).toBeLessThanOrEqual(10_000);
 });
 
-test.each(REFUSALS)('an election does not end the renewals, but another delivery does: %s', async (refusal) => {
-  const { renewals, pass, changes, refusals } = start(refusal);
+test('an election does not end the renewals, but another delivery does', async () => {
+  const { renewals, pass, changes, refusals } = start();
   refusals.push(new LedgerError('DEADLINE_EXCEEDED'));
   await pass(55_000, true);
   expect(changes.length).toBe(2);

@@ -15,6 +15,7 @@ import { DEFAULT_BATCH_LIMITS } from '../../../../../src/protocol/record-batch.t
 import { encodeBatch } from '../../../../../src/protocol/record-batch-encoder.ts';
 import { tagHash } from '../../../../../src/protocol/tag-hash.ts';
 import { BrokerHarness } from '../../../../tools/support/fake-broker.ts';
+import { newTopic } from '../../../../tools/support/topic-requests.ts';
 
 const COUNT = 100;
 const BODY_BYTES = 1_000;
@@ -62,7 +63,7 @@ function start(packs: boolean, hotFrom: number, batches = [batch(0, packs), batc
   broker.replica.leadReady();
   broker.replica.settle();
   const session = broker.session();
-  broker.ask(session, Op.topicCreate, { topic: 'T', queues: 1, perm: 6, messageType: 'normal', replication: 2 });
+  broker.ask(session, Op.topicPut, newTopic(broker, 'T'));
   for (const stored of batches) broker.sent(session, 'T', 0, stored);
   const member = { group: 'g', member: 'm' };
   const { queues } = broker.ask(session, Op.groupJoin, {

@@ -12,6 +12,7 @@ import { Property, type PropertyList } from '../../../../../src/protocol/propert
 import { BatchFlag } from '../../../../../src/protocol/record-batch.ts';
 import { type BatchOptions, makeBatch } from '../../../../tools/support/fake-broker.ts';
 import { INVISIBLE_MS, PopBroker } from '../../../../tools/support/pop-broker.ts';
+import { deletedTopic, newTopic } from '../../../../tools/support/topic-requests.ts';
 import { DAY, SmallDisks } from '../../retention/backlog/small-disks.ts';
 
 const idOf = (low: number): string => `0102030405060708${low.toString(16).toUpperCase().padStart(16, '0')}`;
@@ -94,7 +95,7 @@ describe('a key that follows its job', () => {
 
   test('is separate for each topic and group', () => {
     const queue = new Queue();
-    queue.ask(queue.client, Op.topicCreate, { topic: 'U', queues: 1, perm: 6, messageType: 'normal', replication: 2 });
+    queue.ask(queue.client, Op.topicPut, newTopic(queue, 'U'));
     const other = keyed('k', 'finished', 'other');
     expect([queue.add([keyed('k')]), queue.add([other]), queue.add([keyed('k')], {}, 'U')]).toEqual([
       'stored',
@@ -235,14 +236,14 @@ describe('the table', () => {
   test('gives a topic its share, and the same again when its jobs have finished or it was deleted', async () => {
     limitTo('maxJobKeys', 500);
     const queue = new Queue();
-    queue.ask(queue.client, Op.topicCreate, { topic: 'U', queues: 1, perm: 6, messageType: 'normal', replication: 2 });
+    queue.ask(queue.client, Op.topicPut, newTopic(queue, 'U'));
     expect([fill(queue, 'a'), queue.detail]).toEqual([
       400,
       expect.stringContaining('400 of at most 500 unfinished jobs'),
     ]);
     await queue.finishAll();
     expect([fill(queue, 'b'), fill(queue, 'c', 'U')]).toEqual([400, 80]);
-    queue.ask(queue.client, Op.topicDelete, { topic: 'T' });
+    queue.ask(queue.client, Op.topicPut, deletedTopic(queue, 'T'));
     expect(fill(queue, 'd', 'U')).toBe(320);
   });
 
@@ -308,7 +309,7 @@ describe('the table', () => {
 test('one topic cannot use up the cancellations of all', async () => {
   limitTo('maxCancelledMessagesSinceV10', 10);
   const queue = new Queue();
-  queue.ask(queue.client, Op.topicCreate, { topic: 'U', queues: 1, perm: 6, messageType: 'normal', replication: 2 });
+  queue.ask(queue.client, Op.topicPut, newTopic(queue, 'U'));
   const deferral = { flag: BatchFlag.delayMs, delay: DAY };
   queue.sent(queue.client, 'T', 0, makeBatch({ count: 10, deferral }));
   queue.sent(queue.client, 'U', 0, makeBatch({ idLow: 10, deferral }));

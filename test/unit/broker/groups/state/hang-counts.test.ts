@@ -7,6 +7,7 @@ import { EntryType } from '../../../../../src/replica/types.ts';
 import { BrokerHarness, makeBatch } from '../../../../tools/support/fake-broker.ts';
 import type { FakeSession } from '../../../../tools/support/fake-session.ts';
 import { MemoryIds, MemoryQueues } from '../../../../tools/support/fake-stores.ts';
+import { newTopic } from '../../../../tools/support/topic-requests.ts';
 
 /** A group whose offset is at the first of five messages. */
 function start(): BrokerHarness {
@@ -14,7 +15,7 @@ function start(): BrokerHarness {
   broker.replica.leadReady();
   broker.replica.settle();
   const session = broker.session();
-  broker.ask(session, Op.topicCreate, { topic: 'T', queues: 1, perm: 6, messageType: 'normal', replication: 2 });
+  broker.ask(session, Op.topicPut, newTopic(broker, 'T'));
   broker.sent(session, 'T', 0, makeBatch({ count: 5 }));
   broker.request(session, Op.offsetCommit, {
     group: 'g',

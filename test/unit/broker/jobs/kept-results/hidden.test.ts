@@ -4,6 +4,7 @@ import { RESULTS_TOPICS } from '../../../../../src/protocol/names.ts';
 import { isSend, Op, type RequestOp } from '../../../../../src/protocol/operations.ts';
 import { batchIdHigh, batchIdLow } from '../../../../../src/protocol/record-batch.ts';
 import { makeBatch } from '../../../../tools/support/fake-broker.ts';
+import { deletedTopic, newTopic } from '../../../../tools/support/topic-requests.ts';
 import { REQUESTS } from '../../../protocol/samples.ts';
 import { idOf, JOBS, LARGE, Results } from './results.ts';
 
@@ -93,9 +94,9 @@ test('a result belongs to its topic and group, and not to a topic that is create
   ]);
 
   await jobs.finish(2, '2');
-  await jobs.ask(Op.topicDelete, { topic: 'jobs' });
+  await jobs.ask(Op.topicPut, deletedTopic(jobs.broker, 'jobs'));
   expect(await read({})).toBe('TOPIC_NOT_FOUND');
-  await jobs.ask(Op.topicCreate, { topic: 'jobs', queues: 1, perm: 6, messageType: 'normal', replication: 2 });
+  await jobs.ask(Op.topicPut, newTopic(jobs.broker, 'jobs'));
   await jobs.pass(4);
   expect([await read({}), jobs.packed, jobs.state.keptResults.lost]).toEqual([{}, 2, null]);
 });

@@ -5,6 +5,7 @@ import { queueKey } from '../../../../../src/broker/topics/state/topics.ts';
 import type { PopRequest } from '../../../../../src/protocol/operations/pops.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
 import { BrokerHarness, makeBatch } from '../../../../tools/support/fake-broker.ts';
+import { changedTopic, deletedTopic, newTopic } from '../../../../tools/support/topic-requests.ts';
 
 const WANTED = { group: 'g', topic: 'T', queueId: -1, maxBytes: 1_024, maxMessages: 1, tagHashes: [], ordered: false };
 const POP: PopRequest = { ...WANTED, from: 'last', waitMs: 0, invisibleMs: 30_000, maxAttempts: 16 };
@@ -92,7 +93,7 @@ test('the next leader still gives the group all messages of queues that were add
   const parts = leaderWith(1);
   parts.pop();
   parts.finish();
-  parts.leader.ask(parts.session, Op.topicUpdate, { topic: 'T', queues: QUEUES, perm: -1, replication: -1 });
+  parts.leader.ask(parts.session, Op.topicPut, changedTopic(parts.leader, 'T', { queues: QUEUES }));
   parts.fill([1, 3_000, QUEUES - 1]);
   expect(popAcrossFailover(parts)).toMatchObject({ baseOffset: 0, count: 1 });
   expect(parts.offsets([1, 3_000, QUEUES - 1])).toEqual([0, 0, 0]);
@@ -125,8 +126,8 @@ test('a group that is deleted after its start begins again', () => {
 test('a start ends when its topic is deleted, although another topic gets the name', () => {
   const { leader, session, pop, finish } = leaderWith();
   const answer = pop();
-  leader.request(session, Op.topicDelete, { topic: 'T' });
-  leader.request(session, Op.topicCreate, { topic: 'T', queues: 1, perm: 6, messageType: 'normal', replication: 2 });
+  leader.request(session, Op.topicPut, deletedTopic(leader, 'T'));
+  leader.request(session, Op.topicPut, newTopic(leader, 'T'));
   finish();
   expect(answer()).toBe('TOPIC_NOT_FOUND');
   expect(leader.machine.groups.offsetCount).toBe(0);

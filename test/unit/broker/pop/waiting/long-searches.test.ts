@@ -11,6 +11,7 @@ import type { PopRequest } from '../../../../../src/protocol/operations/pops.ts'
 import { Op } from '../../../../../src/protocol/operations.ts';
 import { EntryType } from '../../../../../src/replica/types.ts';
 import { BrokerHarness, makeBatch } from '../../../../tools/support/fake-broker.ts';
+import { deletedTopic, newTopic } from '../../../../tools/support/topic-requests.ts';
 
 const WANTED = {
   group: 'g',
@@ -61,8 +62,8 @@ test('pops that arrive together search a large topic over several turns, and tho
 test('a pop that waits for its search does not get the messages of a later topic with the same name', () => {
   const { leader, session, pop } = leaderWith();
   const id = pop(3)[2] as number;
-  leader.ask(session, Op.topicDelete, { topic: 'large' });
-  leader.ask(session, Op.topicCreate, { topic: 'large', queues: 1, perm: 6, messageType: 'normal', replication: 2 });
+  leader.ask(session, Op.topicPut, deletedTopic(leader, 'large'));
+  leader.ask(session, Op.topicPut, newTopic(leader, 'large'));
   leader.sent(session, 'large', 0, makeBatch());
   leader.clock.runDeferred();
   expect(session.answers.get(id)).toBe('TOPIC_NOT_FOUND');
@@ -78,13 +79,7 @@ test('pops that wait for their search are rejected when the leader steps down', 
 
 test('too many pops that wait for their search are rejected, and one topic leaves capacity for the others', () => {
   const { leader, session, pop } = leaderWith(QUEUES, { maxQueuedPopSearches: 20 });
-  leader.ask(session, Op.topicCreate, {
-    topic: 'second',
-    queues: QUEUES,
-    perm: 6,
-    messageType: 'normal',
-    replication: 2,
-  });
+  leader.ask(session, Op.topicPut, newTopic(leader, 'second', { queues: QUEUES }));
   leader.clock.runDeferred();
   const rejected = (ids: number[]): number => ids.filter((id) => session.answers.get(id) === 'BUSY').length;
   for (let round = 0; round < 2; round++) {

@@ -10,6 +10,7 @@ import { Property } from '../../../../../src/protocol/properties.ts';
 import { BatchFlag } from '../../../../../src/protocol/record-batch.ts';
 import { withStateLimits } from '../../../../sim/state-limits.ts';
 import { makeBatch } from '../../../../tools/support/fake-broker.ts';
+import { deletedTopic } from '../../../../tools/support/topic-requests.ts';
 import { DAY, SEGMENT, SmallDisks } from '../backlog/small-disks.ts';
 
 const PLACE = { topicId: 1, queueId: 0 };
@@ -326,7 +327,7 @@ test('a survey does not search the groups for each queue', async () => {
 
 test('gaps end with their topic', async () => {
   const jobs = await thinnedJobs();
-  await jobs.ask(Op.topicDelete, { topic: 'jobs' });
+  await jobs.ask(Op.topicPut, deletedTopic(jobs.broker, 'jobs'));
   expect(jobs.state.gaps.size).toBe(0);
   jobs.expectSameElsewhere();
 });
