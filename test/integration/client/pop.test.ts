@@ -301,13 +301,14 @@ test.each([
   ['pop()', {}],
 ])('what is being served while a consumer with %s closes is given back before close() ends', async (_whom, options) => {
   const { clock, core, asked } = popGroups(['a']);
+  const changes = changesOf(core);
   const consumer = new PopConsumer(core, { group: 'g', topic: 't', maxMessages: 3, ...options });
   const popped = 'handler' in options ? consumer.start() : consumer.pop();
   await clock.run(0);
   expect(asked).toEqual([Op.pop]);
-  const closed = consumer.close().then(() => [...asked]);
+  const closed = consumer.close().then(() => [[...new Set(asked)], changes.length]);
   await clock.run(10);
-  expect(await closed).toEqual([Op.pop, Op.popEnd, Op.popChange, Op.popChange, Op.popChange]);
+  expect(await closed).toEqual([[Op.pop, Op.popEnd, Op.popChange], 3]);
   expect((await popped) ?? []).toEqual([]);
 });
 
@@ -485,7 +486,8 @@ function changesOf(core: ClientCore): [number, boolean | undefined][] {
     request: Requests[typeof Op.popChange],
     timeoutMs: number,
   ) => {
-    if (op === Op.popChange) changes.push([request.offset, request.begun]);
+    if (op === Op.popChange)
+      for (let at = 0; at < (request.count ?? 1); at++) changes.push([request.offset + at, request.begun]);
     return askLeader.call(core, brokerName, op, request, timeoutMs);
   }) as typeof askLeader;
   return changes;
@@ -555,6 +557,7 @@ test('a handler that never ends costs no memory while the others work', async ()
 
 test('a consumer that is paused handles nothing and gives back what still comes; it goes on after resume(), and close() does not wait for that', async () => {
   const { asked, clock, core } = popGroups(['a']);
+  const changes = changesOf(core);
   let handled = 0;
   const consumer = new PopConsumer(core, { group: 'g', topic: 't', concurrency: 2, handler: () => void handled++ });
   await consumer.start();
@@ -562,9 +565,9 @@ test('a consumer that is paused handles nothing and gives back what still comes;
   await clock.run(1);
   consumer.pause();
   await clock.run(20);
-  expect(asked).toEqual([Op.pop, Op.popChange, Op.popChange]);
+  expect([[...new Set(asked.splice(0))], changes.length]).toEqual([[Op.pop, Op.popChange], 2]);
   await clock.run(1_000);
-  expect([handled, asked.length]).toEqual([0, 3]);
+  expect([handled, asked]).toEqual([0, []]);
   consumer.resume();
   await clock.run(20);
   expect(handled).toBeGreaterThan(0);
@@ -576,7 +579,8 @@ test('a consumer that is paused handles nothing and gives back what still comes;
 
 // Otherwise the application, which has just found that its database is down, gets the rest of what was fetched.
 test('pause() in a handler: the messages that were fetched with this one are given back', async () => {
-  const { asked, clock, core } = popGroups(['a']);
+  const { clock, core } = popGroups(['a']);
+  const changes = changesOf(core);
   let handled = 0;
   const handler = (): void => {
     handled++;
@@ -587,7 +591,7 @@ test('pause() in a handler: the messages that were fetched with this one are giv
   await clock.run(1_000);
   expect(handled).toBe(1);
   // The pop returned 20 messages.
-  expect(asked.filter((op) => op === Op.popChange)).toHaveLength(19);
+  expect(changes).toHaveLength(19);
   consumer.resume();
   await clock.run(1_000);
   expect(handled).toBe(2);

@@ -22,7 +22,6 @@ interface PopFields {
 /**
  * Broker groups that have messages without end, or when `has` says so, and the listeners of their routes.
  * @param options.mostGiven number of messages in the largest answer
- * @param options.returnsMany a request can return several messages; false: as in the first release
  * @param options.isolates numbers of the answers, from 1, whose message must run alone
  * @param options.answerMs time from each request to its answer
  */
@@ -32,7 +31,6 @@ export function popGroups(
   {
     holdsPops = true,
     knowsPopEnd = true,
-    returnsMany = false,
     mostGiven = 20,
     answerMs = 1.3,
     isolates = [] as readonly number[],
@@ -52,7 +50,7 @@ export function popGroups(
     requests.push(request);
     await sleep(answerMs);
     if (op === Op.popAck) return { body: { errors: request.receipts.map(() => 0) } };
-    if (op === Op.popChange) return { body: { checkpoint: 1, ...(returnsMany && { count: request.count ?? 1 }) } };
+    if (op === Op.popChange) return { body: { checkpoint: 1, count: request.count ?? 1 } };
     if (op === Op.popDeadLetter) return { body: {} };
     if (op === Op.popRenew) return { body: { isRenewed: true, lost: [] } };
     if (op === Op.popEnd) {

@@ -129,7 +129,7 @@ describe('administration', () => {
     broker.replica.propose(EntryType.command, 0, 0, crc32(body), body);
     broker.replica.settle();
     expect(broker.machine.topics.named('T')?.version).toBe(last);
-    expect(broker.ask(session, Op.topicPut, deletedTopic(broker, 'T'))).toEqual({});
+    expect(broker.ask(session, Op.topicPut, deletedTopic(broker, 'T'))).toEqual({ replication: 2 });
     expect(versionAfter({ ...record, placement })).toBe(last);
   });
 

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { LevelCheck } from '../../../src/client/level-check.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import { Op, type RequestOp, type ResponseBody } from '../../../src/protocol/operations.ts';
-import { FakeClock } from '../../tools/support/fake-clock.ts';
+import { ManualClock } from '../../tools/support/manual-clock.ts';
 
 type Answer = ResponseBody<'topicList'> | LedgerError;
 const AT_13: Answer = { topics: [], seals: true, fences: true };
@@ -10,7 +10,7 @@ const AT_12: Answer = { topics: [], seals: true };
 
 /** A connection to a broker that answers each probe after 1 ms. `ended` has each sent operation, or its refusal. */
 function connection(answer: () => Answer, hello: { readonly routeVersions?: boolean } = { routeVersions: true }) {
-  const clock = new FakeClock();
+  const clock = new ManualClock();
   const seen = { probes: 0, ended: [] as (RequestOp | string)[] };
   const limits = { maxFrameBytes: 1, maxBatchBytes: 1, sendWindowBytes: 1 };
   const greeting = { version: 1, clusterId: 'c', brokerName: 'a', replicaId: 1, ...limits, ...hello };

@@ -11,7 +11,7 @@ const options: PopConsumerOptions = { group: 'g', topic: 't', concurrency: CONCU
 
 /** A consumer of a broker that answers after `answerMs`, and the number of its messages that wait for a handler. */
 function consumerOf(handlerMs: () => number, given: Partial<PopConsumerOptions> = {}, answerMs = 20) {
-  const broker = popGroups(['a'], undefined, { mostGiven: 1_024, answerMs, returnsMany: true });
+  const broker = popGroups(['a'], undefined, { mostGiven: 1_024, answerMs });
   const { clock, core, requests } = broker;
   let popped = 0;
   let begun = 0;
@@ -186,7 +186,7 @@ test('a worker whose pops wait long keeps two at the leader, and takes a full an
 });
 
 test('an ordered consumer with a slow handler also serves the broker group that has few messages and answers later', async () => {
-  const { clock, core } = popGroups(['a', 'b'], undefined, { mostGiven: 1, returnsMany: true });
+  const { clock, core } = popGroups(['a', 'b'], undefined, { mostGiven: 1 });
   const { askLeader } = core;
   core.askLeader = (async (...args: Parameters<typeof askLeader>) => {
     if (args[0] === 'b') await new Promise<void>((resolve) => clock.setTimer(20, resolve));

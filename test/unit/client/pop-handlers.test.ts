@@ -32,9 +32,9 @@ async function started(options: Partial<PopConsumerOptions>, ...groups: Paramete
   const requestsOf = (op: number) => broker.requests.filter((_request, i) => broker.asked[i] === op);
   /** What the brokers were told about messages. */
   const told = (): string[] =>
-    broker.requests.flatMap(({ begun, invisibleMs }, i) => {
+    broker.requests.flatMap(({ begun, invisibleMs, count = 1 }, i) => {
       const op = broker.asked[i];
-      if (op === Op.popChange) return [`${begun ? 'hide' : 'return'} ${invisibleMs}`];
+      if (op === Op.popChange) return Array<string>(count).fill(`${begun ? 'hide' : 'return'} ${invisibleMs}`);
       return op === Op.popAck ? ['ack'] : op === Op.popDeadLetter ? ['dead'] : [];
     });
   const sleep = (ms: number) => new Promise<void>((resolve) => broker.clock.setTimer(ms, resolve));
@@ -167,15 +167,6 @@ describe('the renewal of three running jobs', () => {
     await clock.run(1_250);
     expect(renewals).toMatchObject([{ offsets: [0, 1, 2] }, { offsets: [0, 2] }]);
     expect([aborted(), errors.length, told()]).toEqual([[false, true, false], 1, []]);
-  });
-
-  test.each([
-    [100, false],
-    [3_100, true],
-  ])('is checked job by job only if an older broker answers too late (after %i ms)', async (answerMs, isChecked) => {
-    const { clock, told } = await renewing((sleep) => sleep(answerMs).then(() => ({ isRenewed: true })));
-    await clock.run(3_900);
-    expect(told().length > 0).toBe(isChecked);
   });
 });
 

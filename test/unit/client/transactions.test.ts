@@ -13,11 +13,10 @@ const [LISTED, SINGLE] = [1_000, 2_000];
 
 interface Setup extends ProducerOptions {
   readonly queues?: number;
-  readonly acceptsLists?: boolean;
 }
 
 /** The scripted group numbers the transactions of a queue from 0. */
-async function connected({ queues = 1, acceptsLists = true, ...options }: Setup = {}) {
+async function connected({ queues = 1, ...options }: Setup = {}) {
   const group = new ScriptedGroup();
   group.queues = queues;
   const script = {
@@ -28,7 +27,7 @@ async function connected({ queues = 1, acceptsLists = true, ...options }: Setup 
   group.transactions = (request) => {
     if (request.op === Op.transactionOutcomes) return script.list(request.body);
     if (request.op === Op.transactionEnd) return { offset: SINGLE + request.body.transaction };
-    return acceptsLists ? { acceptsLists } : {};
+    return {};
   };
   const client = group.client();
   const producer = client.transactionProducer({
@@ -80,12 +79,6 @@ describe('outcomes', () => {
     expect(bodiesOf(Op.transactionEnd)).toEqual([]);
   });
 
-  test('a broker group that has not offered lists gets none', async () => {
-    const { settled, begun, bodiesOf } = await connected({ acceptsLists: false });
-    expect(await settled(commits(await begun(2)))).toEqual([SINGLE, SINGLE + 1]);
-    expect(bodiesOf(Op.transactionOutcomes)).toEqual([]);
-  });
-
   test('a final error rejects only its transaction; after another error the outcome is sent on its own', async () => {
     const { script, settled, begun } = await connected();
     const codes = [
@@ -106,16 +99,13 @@ describe('outcomes', () => {
     ]);
   });
 
-  test.each(['UNKNOWN_OPERATION', 'FEATURE_LEVEL', 'NO_PERMISSION'] as const)(
-    'a list that gets %s is repeated singly',
-    async (code) => {
-      const { script, settled, begun, bodiesOf } = await connected();
-      script.list = () => code;
-      const [first, second] = (await begun(2)) as [Transaction, Transaction];
-      expect(await settled<unknown>([first.commit(), second.rollback()])).toEqual([SINGLE, undefined]);
-      expect(bodiesOf(Op.transactionEnd)).toMatchObject([{ outcome: 'commit' }, { outcome: 'rollback' }]);
-    },
-  );
+  test.each(['BUSY', 'NO_PERMISSION'] as const)('a list that gets %s is repeated singly', async (code) => {
+    const { script, settled, begun, bodiesOf } = await connected();
+    script.list = () => code;
+    const [first, second] = (await begun(2)) as [Transaction, Transaction];
+    expect(await settled<unknown>([first.commit(), second.rollback()])).toEqual([SINGLE, undefined]);
+    expect(bodiesOf(Op.transactionEnd)).toMatchObject([{ outcome: 'commit' }, { outcome: 'rollback' }]);
+  });
 
   test('a list moves from a frozen leader to the next one', async () => {
     const { group, settled, begun } = await connected();

@@ -106,7 +106,7 @@ describe('sends', () => {
     const gone = broker.request(session, Op.topicPut, deletedTopic(broker, 'T'));
     const id = broker.send(session, 'T', 0, makeBatch());
     broker.replica.commit();
-    expect(session.answers.get(gone)).toEqual({});
+    expect(session.answers.get(gone)).toEqual({ replication: 2 });
     expect(session.answers.get(id)).toEqual([ERRORS.TOPIC_NOT_FOUND.number, -1, broker.replica.logTimeMs()]);
   });
 

@@ -230,13 +230,13 @@ describe('quotas', () => {
     const admin = broker.session();
     broker.ask(admin, Op.quotaSet, namespace('shop', { topics: 2, messagesPerSecond: 4 }));
     const create = (topic: string): unknown => broker.ask(admin, Op.topicPut, newTopic(broker, topic));
-    expect(create('shop%a')).toMatchObject({ topic: 'shop%a' });
-    expect(create('shop%b')).toMatchObject({ topic: 'shop%b' });
+    expect(create('shop%a')).toEqual({ replication: 2 });
+    expect(create('shop%b')).toEqual({ replication: 2 });
     expect(create('shop%c')).toBe('QUOTA_EXCEEDED');
-    expect(create('shop%a')).toMatchObject({ topic: 'shop%a' });
-    expect(create('shopping%c')).toMatchObject({ topic: 'shopping%c' });
+    expect(create('shop%a')).toBe('TOPIC_CONFLICT');
+    expect(create('shopping%c')).toEqual({ replication: 2 });
     broker.ask(admin, Op.topicPut, deletedTopic(broker, 'shop%a'));
-    expect(create('shop%c')).toMatchObject({ topic: 'shop%c' });
+    expect(create('shop%c')).toEqual({ replication: 2 });
     const [one, two] = ['one', 'two'].map((id) => open(broker, id) as FakeSession) as [FakeSession, FakeSession];
     expect(send(broker, one, 'shop%b', 8)[0]).toBe(0);
     expect(send(broker, two, 'shop%c')[0]).toBe(QUOTA);

@@ -49,7 +49,6 @@ const POP = {
   from: 'first',
   maxAttempts: 9,
 } as const;
-const NEW_TOPIC = { topic: 'N', queues: 1, perm: 6, messageType: 'normal', replication: 2 } as const;
 const ID_HIGH = Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8);
 
 const popped = { ...POP, invisibleMs: 10_000, ordered: false, tagHashes: [] };
@@ -451,7 +450,7 @@ async function ready(): Promise<BrokerHarness> {
   );
   broker.replica.leadReady();
   await settled(broker);
-  await asked(broker, broker.session(), Op.topicPut, newTopic(broker, 'T', NEW_TOPIC));
+  await asked(broker, broker.session(), Op.topicPut, newTopic(broker, 'T'));
   return broker;
 }
 

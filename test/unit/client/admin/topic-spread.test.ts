@@ -136,23 +136,6 @@ test.each([6, 0])(
   },
 );
 
-/** Sees the broker groups as they are below feature level 12. */
-function withoutSeals(port: TopicPort): TopicAdmin {
-  const askLeader: TopicPort['askLeader'] = async (...request) => {
-    const reply = await port.askLeader(...request);
-    return { ...reply, body: { ...reply.body, seals: undefined } };
-  };
-  return new TopicAdmin({ ...port, askLeader });
-}
-
-test('without seals, a drain that cannot divide the limit of a job queue changes nothing', async () => {
-  const { ask, port, placeOfB } = await cluster(1);
-  const topics = withoutSeals(port);
-  await ask('a', Op.jobQueueRegister, { topic: 'mails', group: 'mailer', begin: 'first', isTrial: false });
-  await expect(topics.drain('a')).rejects.toThrow('the limit of mailer on mails has the concurrency 1');
-  expect([await placeOfB(), (await topics.described([])).closed.size]).toEqual([undefined, 0]);
-});
-
 test('a concurrency that cannot be divided is refused before anything changes', async () => {
   const { topics, placeOfB } = await cluster(1);
   await expect(topics.update('mails', { queues: 2 }, ['b'])).rejects.toThrow(

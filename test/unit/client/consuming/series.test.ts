@@ -5,24 +5,19 @@ import { Fetcher, type FetcherEvents } from '../../../../src/client/consuming/fe
 import { ProcessQueue } from '../../../../src/client/consuming/process-queue.ts';
 import { ReceivedBatch } from '../../../../src/client/message.ts';
 import type { PullRequest } from '../../../../src/protocol/operations/pull.ts';
-import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
+import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import { ManualClock } from '../../../tools/support/manual-clock.ts';
 
 const QUEUE = { topic: '%RETRY%g', brokerName: 'b', queueId: 0 };
 
-// A follower of an older release would not see that the pull is suggested, and would refuse it.
-test('a consumer asks for series only where the hello offers them', () => {
-  const asksFor = (hello: object): unknown => {
-    const asked: PullRequest[] = [];
-    const link = { ready: true, hello, request: (_op: number, request: PullRequest) => asked.push(request) };
-    const router = { leader: () => link, term: () => 1, onChange: () => () => true };
-    const core = { io: { clock: new ManualClock() }, router } as unknown as ClientCore;
-    const settings = consumerSettings({ group: 'g', topics: ['T'] });
-    new Fetcher(core, settings, 'm', {} as FetcherEvents).add(new ProcessQueue(QUEUE, null, 1, 0));
-    return asked.map(({ series }) => series);
-  };
-  expect(asksFor({})).toEqual([undefined]);
-  expect(asksFor(BrokerHarness.ready({}).broker.greeting)).toEqual([true]);
+test('a consumer asks for series', () => {
+  const asked: PullRequest[] = [];
+  const link = { ready: true, request: (_op: number, request: PullRequest) => asked.push(request) };
+  const router = { leader: () => link, term: () => 1, onChange: () => () => true };
+  const core = { io: { clock: new ManualClock() }, router } as unknown as ClientCore;
+  const settings = consumerSettings({ group: 'g', topics: ['T'] });
+  new Fetcher(core, settings, 'm', {} as FetcherEvents).add(new ProcessQueue(QUEUE, null, 1, 0));
+  expect(asked).toMatchObject([{ series: true }]);
 });
 
 test('a series that goes beyond the end of its batch is refused', () => {

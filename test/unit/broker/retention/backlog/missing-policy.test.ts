@@ -6,6 +6,7 @@ import { Op } from '../../../../../src/protocol/operations.ts';
 import { EntryType } from '../../../../../src/replica/types.ts';
 import { brokerSettings } from '../../../../../src/server/broker-settings.ts';
 import { BrokerHarness, makeBatch } from '../../../../tools/support/fake-broker.ts';
+import { newTopic } from '../../../../tools/support/topic-requests.ts';
 import { DAY, SEGMENT } from './small-disks.ts';
 
 const JOBS = 3;
@@ -26,8 +27,7 @@ function withoutPolicy(flags: Partial<BrokerConfig> = {}): BrokerHarness {
   broker.replica.leadReady();
   broker.replica.settle();
   const session = broker.session();
-  for (const topic of ['jobs', 'clicks'])
-    broker.ask(session, Op.topicCreate, { topic, queues: 1, perm: 6, messageType: 'normal', replication: 2 });
+  for (const topic of ['jobs', 'clicks']) broker.ask(session, Op.topicPut, newTopic(broker, topic));
 
   run(broker, { type: 'setSetting', name: 'backlogPolicy', value: 0 });
   run(broker, { type: 'groupResetOffset', group: 'g', topicId: 1, queueId: 0, offset: 0 });
