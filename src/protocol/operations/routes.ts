@@ -42,7 +42,7 @@ export const topicRouteFields = {
   /** Number of priorities, which is that of the queues in each broker group. Missing: none. */
   priorities: optional(int(MIN_PRIORITIES, MAX_PRIORITIES)),
 };
-export const topicRoute = map(topicRouteFields);
+const topicRoute = map(topicRouteFields);
 export type TopicRoute = Value<typeof topicRoute>;
 
 const refusedTopic = map({ topic: name, reason: text });

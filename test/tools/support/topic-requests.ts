@@ -1,6 +1,7 @@
 /** Bodies of `topicPut` for the topics of a fake broker, as a client plans them from the present record. */
 import { assert } from '../../../src/base/assert.ts';
 import type { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
+import { versionAfter } from '../../../src/broker/topics/state/topic-records.ts';
 import type { RequestBody } from '../../../src/protocol/operations.ts';
 
 type TopicPut = RequestBody<'topicPut'>;
@@ -20,11 +21,11 @@ export function changedTopic({ machine }: WithState, topic: string, { queues, ..
   const record = machine.topics.record(topic);
   assert(record !== null, `the broker has no topic ${topic}`);
 
-  const { name: _, incarnation: topicId, version, placement: places, ...rest } = record;
+  const { name: _, incarnation: topicId, placement: places, ...rest } = record;
   const placement = places.map((place) =>
     place.brokerName === machine.brokerName ? { ...place, queues: queues ?? place.queues } : place,
   );
-  return { ...rest, ...settings, topic, topicId, version: version + 1, placement, known: true };
+  return { ...rest, ...settings, topic, topicId, version: versionAfter(record), placement, known: true };
 }
 
 export const deletedTopic = (broker: WithState, topic: string): TopicPut => ({

@@ -99,7 +99,7 @@ describe('outcomes', () => {
     ]);
   });
 
-  test.each(['BUSY', 'NO_PERMISSION'] as const)('a list that gets %s is repeated singly', async (code) => {
+  test.each(['BAD_REQUEST', 'NO_PERMISSION'] as const)('a list that gets %s is repeated singly', async (code) => {
     const { script, settled, begun, bodiesOf } = await connected();
     script.list = () => code;
     const [first, second] = (await begun(2)) as [Transaction, Transaction];

@@ -3,6 +3,7 @@ import { packAfter } from '../../../../src/protocol/after-list.ts';
 import { Op, type RequestOp, type Responses } from '../../../../src/protocol/operations.ts';
 import { Property } from '../../../../src/protocol/properties.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
+import { deletedTopic, newTopic } from '../../../tools/support/topic-requests.ts';
 import { REQUESTS } from '../../protocol/samples.ts';
 import { SecuredBroker } from './secured.ts';
 
@@ -39,8 +40,7 @@ async function start(entries: readonly string[], failedIn: readonly string[] = [
     return session.answers.get(requestId) as Responses[O];
   };
 
-  for (const topic of ['open', 'payroll', 'payroll-replies'])
-    harness.ask(admin, Op.topicCreate, { topic, queues: 1, perm: 6, messageType: 'normal', replication: 2 });
+  for (const topic of ['open', 'payroll', 'payroll-replies']) harness.ask(admin, Op.topicPut, newTopic(harness, topic));
   for (const topic of failedIn) {
     harness.sent(admin, topic, 0, makeBatch());
     const place = { topic, group: 'g', queueId: 0 };
@@ -86,8 +86,8 @@ test.each([
   ["its group's full name", ['All Group:g']],
   ['Sub on all topics', ['Sub Topic:*', 'All Group:*']],
 ])('a dead letter of a deleted topic needs %s', async (_rights, entries) => {
-  const { broker, admin, ask } = await start(ANALYST, ['payroll']);
-  await ask(Op.topicDelete, { topic: 'payroll' }, admin);
+  const { broker, harness, admin, ask } = await start(ANALYST, ['payroll']);
+  await ask(Op.topicPut, deletedTopic(harness, 'payroll'), admin);
   expect(await ask(Op.deadLettersPurge, { group: 'g' })).toBe(REFUSED);
 
   broker.put('u', entries);
