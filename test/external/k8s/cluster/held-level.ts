@@ -67,6 +67,7 @@ export function heldLevel(site: Site): void {
   });
 
   site.scenario('an added broker group takes the level of the cluster', async () => {
+    await site.ledgermq('cluster upgrade');
     await upgrade({ secretName: 'second', groups: ['a', 'b'] });
     const group = { replicas: [{ featureLevel: NEWEST_FEATURE_LEVEL }] };
     expect(JSON.parse(await site.ledgermq('cluster status --json'))).toMatchObject({ groups: [group, group] });
