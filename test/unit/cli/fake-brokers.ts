@@ -106,6 +106,8 @@ export async function fakeBrokers(script: Script, leader = 2, keys?: TlsKeys): P
         self,
       } satisfies ClusterStatus;
     }
+    if (request.op === Op.groupControls) return { groups: [], hasMore: false };
+    if (request.op === Op.jobQueueList) return { queues: [] };
     return 'UNKNOWN_OPERATION';
   };
   for (const replicaId of [1, 2, 3]) {

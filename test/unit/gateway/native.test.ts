@@ -102,7 +102,7 @@ describe('native gateway: hello', () => {
       {
         kind: 'response',
         requestId: 1,
-        body: { ...BROKER, version: 1, maxFrameBytes: 888, sendWindowBytes: 777 },
+        body: { ...BROKER, version: 1, maxFrameBytes: 888, sendWindowBytes: 777, enforcesLevel: true },
         raw: new Uint8Array(0),
       },
     ]);
