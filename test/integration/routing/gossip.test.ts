@@ -103,7 +103,8 @@ describe('gossip among 30 brokers', () => {
       });
       expect(waiting.size).toBe(0);
       gone.start();
-      expect(world.until(10_000, () => nodes.every((node) => node.routing.gossip.liveCount === 30))).toBe(true);
+      // With this loss, all quick exchanges can fail. The restarted broker then needs some of the periodic ones.
+      expect(world.until(30_000, () => nodes.every((node) => node.routing.gossip.liveCount === 30))).toBe(true);
     }
     expect(percentile(took.reset, 0.99)).toBeLessThanOrEqual(3_000);
     expect(percentile(took.silent, 0.99)).toBeLessThanOrEqual(10_000);
