@@ -4,6 +4,7 @@ import { client, onShutdown } from './common.mjs';
 const database = new DatabaseSync('sales.db');
 database.exec('CREATE TABLE IF NOT EXISTS sales (id TEXT PRIMARY KEY, total INTEGER)');
 
+await client.admin().createTopic('orders');
 const consumer = client.consumer({
   group: 'billing',
   topic: 'orders',

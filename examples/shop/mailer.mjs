@@ -1,5 +1,8 @@
 import { NonRetryableError } from 'ledgermq';
-import { client, mails, onShutdown } from './common.mjs';
+import { client, onShutdown } from './common.mjs';
+
+const mails = client.jobs('mails');
+await mails.create();
 
 function mail({ data }) {
   if (!data.email.includes('@')) throw new NonRetryableError(`${data.email} is not an address`);

@@ -1,7 +1,10 @@
 import { createServer } from 'node:http';
-import { client, mails, onShutdown } from './common.mjs';
+import { client, onShutdown } from './common.mjs';
 
+await client.admin().createTopic('orders');
 const producer = client.producer();
+const mails = client.jobs('mails');
+await mails.create();
 
 async function takeOrder({ id, email, total }) {
   if (!id || !email || !/^\d{1,9}$/.test(total)) return [400, 'an order needs id, email and a whole total'];

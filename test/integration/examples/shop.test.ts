@@ -6,8 +6,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { pathToFileURL } from 'node:url';
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest';
+import type { Ran } from '../../unit/cli/run.ts';
 import { TestCluster } from '../e2e/test-cluster.ts';
+import { startGuarded } from './logins.ts';
 
 const ROOT = join(import.meta.dirname, '../../..');
 const SHOP = join(ROOT, 'examples', 'shop');
@@ -21,10 +23,17 @@ interface Program {
   stop(): Promise<void>;
 }
 
-let cluster: TestCluster;
+/** The cluster, and how the reader uses it. */
+interface Shop {
+  readonly cluster: TestCluster;
+  cli(...args: string[]): Promise<Ran>;
+  /** The variables with which a program logs in. */
+  loginOf(program: string): Record<string, string>;
+}
+
 let project: string;
 
-beforeAll(async () => {
+beforeEach(() => {
   project = mkdtempSync(join(tmpdir(), 'ledgermq-shop-'));
   cpSync(SHOP, project, { recursive: true });
   // The package's name leads to the source, so that the test needs no build.
@@ -32,17 +41,14 @@ beforeAll(async () => {
   mkdirSync(installed, { recursive: true });
   writeFileSync(join(installed, 'package.json'), JSON.stringify({ exports: './index.mjs' }));
   writeFileSync(join(installed, 'index.mjs'), `export * from "${pathToFileURL(join(ROOT, 'src', 'index.ts'))}";`);
-  cluster = await TestCluster.start({ autoCreateTopics: 'on' });
 });
 
-afterAll(async () => {
-  await cluster.stop();
-  rmSync(project, { recursive: true, force: true, maxRetries: 5 });
-});
+afterEach(() => rmSync(project, { recursive: true, force: true, maxRetries: 5 }));
 
-function start(file: string): Program {
-  const env = { ...process.env, LEDGERMQ_ENDPOINT: cluster.local.endpoints[0], PORT: '0', NODE_NO_WARNINGS: '1' };
-  const child = spawn(process.execPath, [file], { cwd: project, env, stdio: ['ignore', 'pipe', 'inherit'] });
+function start({ cluster, loginOf }: Shop, name: string): Program {
+  const [endpoint] = cluster.local.endpoints;
+  const env = { ...process.env, ...loginOf(name), LEDGERMQ_ENDPOINT: endpoint, PORT: '0', NODE_NO_WARNINGS: '1' };
+  const child = spawn(process.execPath, [`${name}.mjs`], { cwd: project, env, stdio: ['ignore', 'pipe', 'inherit'] });
   const ended = once(child, 'close');
   onTestFinished(() => void child.kill('SIGKILL'));
   const lines: string[] = [];
@@ -69,11 +75,43 @@ async function order(web: Program, id: string): Promise<void> {
 }
 
 /** Runs the page's command that begins with these words. @returns its output */
-async function command(words: string): Promise<string> {
-  const line = new RegExp(`^npx ledgermq (${words}.*)`, 'm').exec(PAGE)?.[1] as string;
-  const { exit, stdout, stderr } = await cluster.cli(...line.replaceAll("'", '').split(' '));
+async function command(shop: Shop, words: string): Promise<string> {
+  const [, line = '', file] = new RegExp(`^npx ledgermq (${words}.*?)(?: > (.+))?$`, 'm').exec(PAGE) ?? [];
+  const args = Array.from(line.matchAll(/'([^']*)'|\S+/g), ([word, quoted]) => quoted ?? word);
+  const { exit, stdout, stderr } = await shop.cli(...args);
   expect(exit, stderr).toBe(0);
+
+  if (file !== undefined) writeFileSync(join(project, file), stdout);
   return stdout;
+}
+
+/** The sections "Run it" and "Break it". */
+async function runAndBreak(shop: Shop): Promise<void> {
+  const [web, firstMailer, billing] = [start(shop, 'web'), start(shop, 'mailer'), start(shop, 'billing')];
+  await order(web, 'o-1');
+  await firstMailer.prints('mailed the receipt for o-1 to ann@example.com');
+  await billing.prints('booked o-1, sales are 30');
+  await order(web, 'o-1');
+
+  await firstMailer.stop();
+  await order(web, 'o-2');
+  await command(shop, 'group lag');
+  const mailer = start(shop, 'mailer');
+  await mailer.prints('mailed the receipt for o-2 to bob@example.com');
+
+  await order(web, 'o-3');
+  await mailer.prints('failed: cy is not an address');
+  await expect.poll(() => command(shop, 'dlq list')).toContain('a:0');
+  await command(shop, 'dlq replay');
+  await mailer.prints('mailed the receipt for o-3 to cy@example.com');
+  await billing.prints('booked o-3, sales are 60');
+  expect([firstMailer, mailer, billing].map(({ lines }) => lines.length)).toEqual([1, 3, 3]);
+
+  const { local } = shop.cluster;
+  await local.kill((await local.leader()) as number);
+  await order(web, 'o-4');
+  await billing.prints('booked o-4, sales are 100');
+  await Promise.all([web.stop(), mailer.stop(), billing.stop()]);
 }
 
 test('the page shows the files of the example', () => {
@@ -84,28 +122,21 @@ test('the page shows the files of the example', () => {
 });
 
 test('the shop survives a repeated request, a stopped worker, a failed job and a killed leader', async () => {
-  const [web, firstMailer, billing] = [start('web.mjs'), start('mailer.mjs'), start('billing.mjs')];
-  await order(web, 'o-1');
-  await firstMailer.prints('mailed the receipt for o-1 to ann@example.com');
-  await billing.prints('booked o-1, sales are 30');
-  await order(web, 'o-1');
+  const cluster = await TestCluster.start({ autoCreateTopics: 'on' });
+  onTestFinished(() => cluster.stop());
+  await runAndBreak({ cluster, cli: (...args) => cluster.cli(...args), loginOf: () => ({}) });
+});
 
-  await firstMailer.stop();
-  await order(web, 'o-2');
-  await command('group lag');
-  const mailer = start('mailer.mjs');
-  await mailer.prints('mailed the receipt for o-2 to bob@example.com');
+test("it does the same with the page's users, and no request of theirs is refused", async () => {
+  const { cluster, admin, refusals } = await startGuarded(project, { autoCreateTopics: 'on' });
+  onTestFinished(() => cluster.stop());
+  const loginOf = (user: string) => ({ LEDGERMQ_USER: user, LEDGERMQ_PASSWORD_FILE: `${user}.password` });
+  const shop = { cluster, cli: admin, loginOf };
 
-  await order(web, 'o-3');
-  await mailer.prints('failed: cy is not an address');
-  await expect.poll(() => command('dlq list')).toContain('a:0');
-  await command('dlq replay');
-  await mailer.prints('mailed the receipt for o-3 to cy@example.com');
-  await billing.prints('booked o-3, sales are 60');
-  expect([firstMailer, mailer, billing].map(({ lines }) => lines.length)).toEqual([1, 3, 3]);
+  const users = ['web', 'mailer', 'billing'];
+  for (const topic of ['orders', 'mails']) await command(shop, `topic create ${topic}`);
+  for (const user of users) await command(shop, `user create ${user}`);
 
-  await cluster.local.kill((await cluster.local.leader()) as number);
-  await order(web, 'o-4');
-  await billing.prints('booked o-4, sales are 100');
-  await Promise.all([web.stop(), mailer.stop(), billing.stop()]);
+  await runAndBreak(shop);
+  expect(users.flatMap(refusals)).toEqual([]);
 });
