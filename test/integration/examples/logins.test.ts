@@ -92,10 +92,10 @@ test('each example has its permissions, except the one that needs Redis', () => 
 
 test.each(Object.entries(PERMISSIONS))('%s ends without a refused request', async (name, permissions) => {
   const passwordFile = join(directory, `${name}.password`);
+  writeFileSync(passwordFile, `the password of ${name}`, { mode: 0o600 });
   const allowed = [...new Set(permissions)].flatMap((permission) => ['--allow', permission]);
-  const created = await guarded.admin('user', 'create', name, ...allowed);
+  const created = await guarded.admin('user', 'create', name, '--password-file', passwordFile, ...allowed);
   expect(created.exit, created.stderr).toBe(0);
-  writeFileSync(passwordFile, created.stdout);
 
   const login = { LEDGERMQ_USER: name, LEDGERMQ_PASSWORD_FILE: passwordFile };
   await runExample(name, guarded.cluster.local.endpoints, login);
