@@ -1,29 +1,17 @@
 /** Runs each example as a user who has only what the table of docs/reference/rules.md names for its work. */
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { type GuardedCluster, startGuarded } from './logins.ts';
+import { needsTo } from './permission-table.ts';
 import { runExample } from './run.ts';
 
-const ROOT = join(import.meta.dirname, '../../..');
-const RULES = readFileSync(join(ROOT, 'docs/reference/rules.md'), 'utf8');
-const TABLE = (/^\| to \| on the topic \|.*\n((\|.*\n)+)/m.exec(RULES)?.[1] ?? '').split('\n');
+const EXAMPLES = join(import.meta.dirname, '../../../examples');
 
-/**
- * The permissions in the row with these words. Of a choice such as "`Sub` or `Get`", it takes the first.
- * @param group default: that of a job queue
- */
-function to(words: string, topic: string, group = topic): string[] {
-  const rows = TABLE.map((line) => line.split('|').slice(1)).filter(([work]) => work?.includes(words));
-  if (rows.length !== 1) throw new Error(`${rows.length} rows of the table of permissions say "${words}"`);
-
-  const [, ...cells] = rows[0] as string[];
-  return [`Topic:${topic}`, `Group:${group}`, 'Cluster:*'].flatMap((resource, at) => {
-    const needed = (cells[at] ?? '').replace(/(, `\w+`)* or `\w+`/g, '');
-    return Array.from(needed.matchAll(/`(\w+)`/g), ([, action]) => `${action} ${resource}`);
-  });
-}
+/** The first choice for each need in the row with these words. @param group default: that of a job queue */
+const to = (words: string, topic: string, group = topic): string[] =>
+  needsTo(words, topic, group).map(({ resource, choices }) => `${choices[0]} ${resource}`);
 
 const stream = (topic: string, ...groups: string[]): string[] => [
   ...to('create a topic', topic),
@@ -86,7 +74,7 @@ afterAll(async () => {
 });
 
 test('each example has its permissions, except the one that needs Redis', () => {
-  const files = readdirSync(join(ROOT, 'examples')).filter((file) => file.endsWith('.ts'));
+  const files = readdirSync(EXAMPLES).filter((file) => file.endsWith('.ts'));
   expect(files.filter((file) => !(file.replace('.ts', '') in PERMISSIONS))).toEqual(['idempotence-redis.ts']);
 });
 
