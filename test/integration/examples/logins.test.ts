@@ -30,7 +30,7 @@ const PERMISSIONS: Readonly<Record<string, readonly string[]>> = {
   'configuration-broadcast': stream('configuration', 'shop-configuration'),
   'dead-letters': [
     ...stream('invoices', 'book-keeping'),
-    ...to('read dead letters', 'invoices', 'book-keeping'),
+    ...to('read retries and dead letters', 'invoices', 'book-keeping'),
     ...to('replay a dead letter', 'invoices', 'book-keeping'),
   ],
   decoupling: stream('paid', 'order', 'sms', 'points'),
@@ -38,7 +38,7 @@ const PERMISSIONS: Readonly<Record<string, readonly string[]>> = {
   'from-bullmq': [
     ...jobQueue('shop-mails'),
     ...to('change a schedule', 'shop-mails'),
-    ...to('change these', 'shop-mails'),
+    ...to('pause or limit', 'shop-mails'),
   ],
   'idempotence-unique-key': [
     ...stream('earned', 'points-accounts'),
@@ -57,7 +57,7 @@ const PERMISSIONS: Readonly<Record<string, readonly string[]>> = {
   transfer: [...stream('transfers', 'bank-b'), ...to('decide a transaction', 'transfers')],
   'typed-topics': jobQueue('bookings'),
   'urgent-mails': jobQueue('urgent-mails'),
-  webhooks: [...jobQueue('webhooks'), ...to('change these', 'webhooks'), ...to("count a group's jobs", 'webhooks')],
+  webhooks: [...jobQueue('webhooks'), ...to('pause or limit', 'webhooks'), ...to("count a group's jobs", 'webhooks')],
 };
 
 let directory: string;

@@ -18,10 +18,15 @@ export function needsTo(words: string, topic: string, group: string): Need[] {
   if (rows.length !== 1) throw new Error(`${rows.length} rows of the table of permissions say "${words}"`);
 
   const [, ...cells] = rows[0] as string[];
-  return [`Topic:${topic}`, `Group:${group}`, 'Cluster:*'].flatMap((resource, at) => {
-    const cell = cells[at] ?? '';
-    const actions = Array.from(cell.matchAll(/`(\w+)`/g), ([, action]) => action as string);
-    if (cell.includes(' or ')) return [{ resource, choices: actions }];
-    return actions.map((action) => ({ resource, choices: [action] }));
-  });
+  return [`Topic:${topic}`, `Group:${group}`, 'Cluster:*'].flatMap((resource, at) =>
+    (cells[at] ?? '').split(', and ').flatMap((part) => needsIn(part.trim(), resource)),
+  );
+}
+
+function needsIn(text: string, resource: string): Need[] {
+  if (text === 'any') return [{ resource, choices: ['Get', 'Sub'] }];
+
+  const actions = Array.from(text.matchAll(/`(\w+)`/g), ([, action]) => action as string);
+  if (text.includes(' or ')) return [{ resource, choices: actions }];
+  return actions.map((action) => ({ resource, choices: [action] }));
 }
