@@ -105,6 +105,15 @@ async function outcome([words, , call]: Trial, chosen: (needs: Need[]) => Need[]
   return await call({ client, name, ...jobs }).then((result) => (result === false ? 'empty' : 'works'), String);
 }
 
+/** Also leaves out the choices of other needs that would meet this one. */
+function withoutNeed(needs: Need[], left: Need): Need[] {
+  const meetsIt = (resource: string, action: string): boolean =>
+    resource === left.resource && left.choices.includes(action);
+  return needs
+    .map(({ resource, choices }) => ({ resource, choices: choices.filter((action) => !meetsIt(resource, action)) }))
+    .filter(({ choices }) => choices.length > 0);
+}
+
 test.each(TRIALS.map((trial) => [trial[1], trial] as const))('%s needs what its row names', async (_, trial) => {
   const row = needsTo(trial[0], 'T', 'G');
   const mostChoices = Math.max(...row.map(({ choices }) => choices.length));
@@ -115,7 +124,7 @@ test.each(TRIALS.map((trial) => [trial[1], trial] as const))('%s needs what its 
   }
 
   for (const [left, { resource }] of row.entries()) {
-    const without = await outcome(trial, (needs) => needs.filter((_need, at) => at !== left));
+    const without = await outcome(trial, (needs) => withoutNeed(needs, needs[left] as Need));
     expect.soft(without, `without ${resource}`).toMatch(/NO_PERMISSION|^empty$/);
   }
 });
