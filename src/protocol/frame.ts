@@ -143,6 +143,15 @@ export function checkRequest<O extends RequestOp>(op: O, body: Requests[O]): voi
   codec.decode(codec.encode(body));
 }
 
+/** @returns null unless a broker would close the connection because of the size of this request's header */
+export function largeHeaderError(frame: Uint8Array): LedgerError | null {
+  const headerBytes = readU32(frame, 0);
+  if (headerBytes <= MAX_REQUEST_HEADER_BYTES) return null;
+
+  const cause = `the arguments of a request have ${headerBytes} bytes, and the limit is ${MAX_REQUEST_HEADER_BYTES}`;
+  return new LedgerError('BAD_REQUEST', `${cause}: name fewer topics, queues or messages in one call`);
+}
+
 /** Bits of a pull's fifth element. */
 const PullFlag = { suggested: 1, series: 2 } as const;
 

@@ -72,10 +72,16 @@ describe('a connection to a healthy broker stays open', () => {
     const clock = new FakeClock();
     const link = linkTo(`ws://127.0.0.1:${port}`, { ...nodeIo(), clock }, () => {});
     await new Promise((resolve) => link.whenReady(1, resolve));
-    const ask = () =>
-      new Promise((resolve) => link.request(Op.route, { topics: [] }, 1e6, (error) => resolve(error?.code)));
+    const ask = (topics: string[] = []) =>
+      new Promise((resolve) => link.request(Op.route, { topics }, 1e6, (error) => resolve(error?.code)));
     return { clock, ask };
   }
+
+  test('when a request is too large for it, which is refused at once', async () => {
+    const { ask } = await connected(await refusingBroker(''));
+    expect(await ask(Array(50_000).fill('t'.repeat(100)))).toBe('BAD_REQUEST');
+    expect(await ask()).toBe('BUSY');
+  });
 
   /** Sends a request through a proxy, which holds back the bytes of one direction until the test passes them on. */
   async function throughProxy(direction: 'answers' | 'requests') {
