@@ -54,6 +54,7 @@ const KEPT: unknown[] = [
   new URL('https://example.com'),
   Buffer.from('a'),
   new Uint8Array(2),
+  new Float32Array([0.5]),
   Object(5),
   Object.assign(new Set([1]), { toJSON: () => [1] }),
   { constructor: 'Ann', method() {}, missing: undefined },
@@ -85,6 +86,18 @@ test.each(Object.entries(EMPTIED))('a %s is refused anywhere in a body, result o
   );
 });
 
+test.each([Number.NaN, Infinity, -Infinity, new Date(Number.NaN), new Float32Array([1, Number.NaN])])(
+  '%s, which would become null, is refused anywhere',
+  (value) => {
+    fc.assert(
+      fc.property(wrappings, fc.constantFrom(...ENCODERS), (wrappers, encode) => {
+        expect(() => encode(wrapped(value, wrappers))).toThrow('write null or a string');
+      }),
+      { numRuns: 20 },
+    );
+  },
+);
+
 test('other values are encoded as by JSON.stringify()', () => {
   const values = fc.oneof(fc.jsonValue(), fc.constantFrom(...KEPT));
   fc.assert(
@@ -100,5 +113,6 @@ test('the error names the place and the remedy', () => {
   expect(() => jsonOf({ items: [{ tags: new Set() }] })).toThrow(
     'items[0].tags in body is a Set, whose content JSON drops: write [...set]',
   );
+  expect(() => jsonOf({ price: Number.NaN })).toThrow('price in body is number NaN');
   expect(() => noteJsonOf('result', { user: Promise.resolve() })).toThrow(/user in the result of a job .*: await it/);
 });
