@@ -101,6 +101,10 @@ describe('arguments from plain JavaScript are refused with the field and the val
       },
     ],
     [
+      'runSchedule() takes no third argument',
+      (c) => Reflect.apply(c.admin().runSchedule, c.admin(), ['t', 's', { body: 'other' }]),
+    ],
+    [
       'message must be an object like { topic, body }, not a list of 1',
       (c) => c.producer().send(odd([{ topic: 't', body: 'x' }])),
     ],
