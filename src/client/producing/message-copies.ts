@@ -19,14 +19,15 @@ export function copyOf(given: AnyMessage): Message {
 
 /** Copies all but the body. Values of a wrong kind stay as they are, and the producer refuses them. */
 export function withBody<Item extends { readonly body: unknown }>(message: Item, body: Item['body']): Item {
-  const copy: { -readonly [Name in keyof Message]?: unknown } = { ...message, body };
+  const copy: { -readonly [Name in keyof Message | 'after']?: unknown } = { ...message, body };
   // A class may have getters for the fields.
   if (!isPlain(message)) {
     for (const name of Object.keys(MESSAGE.fields) as (keyof Message)[]) copy[name] ??= Reflect.get(message, name);
   }
 
-  const { keys, properties, queue, deliverAt, expiresAt } = copy;
+  const { keys, after, properties, queue, deliverAt, expiresAt } = copy;
   if (Array.isArray(keys)) copy.keys = [...keys];
+  if (Array.isArray(after)) copy.after = [...after];
   if (isPlainObject(properties)) copy.properties = { ...properties };
   if (isPlainObject(queue)) copy.queue = { ...queue };
   if (deliverAt instanceof Date) copy.deliverAt = new Date(deliverAt);

@@ -48,6 +48,23 @@ test('a generator may refill one object, and an invalid value fails only its own
       expect((await mails.get(results[at].value))?.message.data).toEqual({ value });
   }));
 
+test('a generator may refill the list of the jobs to wait for', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const { mails } = await open(cluster);
+    const after = [await mails.add('part', { keepResult: true, delayMs: 60_000 })];
+    function* jobs() {
+      yield { body: 'waits', after };
+      after.length = 0;
+      yield { body: 'runs', after };
+    }
+    await mails.addMany(jobs());
+
+    const ran: string[] = [];
+    await mails.work((job) => void ran.push(job.text()));
+    await cluster.sleep(5_000);
+    expect(ran).toEqual(['runs']);
+  }));
+
 test('a bulk whose JSON would fill the memory is refused, and stores nothing', () =>
   simulate(1, ['a'], async (cluster) => {
     const { mails } = await open(cluster);
