@@ -50,3 +50,20 @@ test('a removal says that it has left them', () =>
     await mails.register();
     expect(await mails.removeAll({ all: true })).toMatchObject({ removed: JOBS - removed, failed: [] });
   }));
+
+test('a job that waits for its return registers the queue there, even if nothing follows', () =>
+  simulate(1, ['a', 'b'], async ({ client, kill, start, sleep }) => {
+    const app = client();
+    await app.admin().createTopic('mails', { queues: 1 });
+    await sleep(2_000);
+    kill('b');
+    const mails = app.jobs('mails');
+    await mails.add('first');
+
+    const added = mails.add('last', { queue: { topic: 'mails', brokerName: 'b', queueId: 0 } });
+    await sleep(10_000);
+    start('b');
+    expect(await added).toMatchObject({ brokerName: 'b' });
+    await app.close();
+    expect(await client().admin().describeGroup('mails')).toHaveLength(2);
+  }));
