@@ -114,7 +114,10 @@ async function send(path: string, options: RequestInit): Promise<Response> {
   }
   if (response.ok) return response;
   if (response.status === UNAUTHORIZED) sessionEnded();
-  throw new RequestError(await failureOf(response), response.status);
+
+  const failure = await failureOf(response);
+  if (failure.user !== undefined) answeredFor(failure.user);
+  throw new RequestError(failure, response.status);
 }
 
 /** A proxy in between answers with its own pages, which are not JSON. */
@@ -125,8 +128,9 @@ async function failureOf(response: Response): Promise<Failure> {
     message = response.statusText || 'The request failed.',
     tried = [],
     login,
+    user,
   } = failure ?? {};
-  return { code, message, tried, login };
+  return { code, message, tried, login, user };
 }
 
 function queryText(query: Query): string {

@@ -61,24 +61,26 @@ export class PageService {
   }
 
   async answer(request: PageRequest): Promise<PageResponse> {
+    let sources: Sources | undefined;
     try {
-      return await this.#answer(request);
+      const { path, name, query } = requestPathOf(request.url);
+      if (name === undefined) return await this.#file(request, path);
+      if (name === 'login' || name === 'logout') return await this.#session(request, name);
+
+      sources = this.#gate.admit(request);
+      await this.#gate.confirm?.(request);
+      return await this.#answer(request, sources, name, new Query(query));
     } catch (error) {
       const { status, failure } = failureOf(error, this.#gate.endpoints);
       const isUnknown = this.#gate.login !== undefined && NOT_ADMITTED.has(failure.code);
-      return json(isUnknown ? { ...failure, login: 'password' } : failure, isUnknown ? 401 : status);
+      if (isUnknown) return json({ ...failure, login: 'password' }, 401);
+      return json({ ...failure, user: sources?.viewer.user ?? undefined }, status);
     }
   }
 
-  async #answer(request: PageRequest): Promise<PageResponse> {
-    const { path, name, query: fields } = requestPathOf(request.url);
-    if (name === undefined) return this.#file(request, path);
-    if (name === 'login' || name === 'logout') return this.#session(request, name);
-    const sources = this.#gate.admit(request);
-    await this.#gate.confirm?.(request);
+  async #answer(request: PageRequest, sources: Sources, name: string, query: Query): Promise<PageResponse> {
     if (name === 'act') return json(await answerAction(sources, await posted(request, MAX_REQUEST_BYTES)));
     if (request.method !== 'GET') throw new Refusal(405, 'FORBIDDEN', 'Pages are read with GET.');
-    const query = new Query(fields);
     if (name !== 'body' && name !== 'export') {
       const page = await answerPage(sources, name, query);
       if (await isLockedOut(sources, page))

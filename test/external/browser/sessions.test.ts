@@ -159,6 +159,7 @@ describe('a missing permission is named', { timeout: 2 * TIMEOUT_MS }, () => {
       const text = await page.locator('main').innerText();
       expect.soft(text, address).toMatch(/permission|lacks Sub/);
       expect.soft(text, address).not.toMatch(/no answer|not answer/i);
+      expect.soft(await button(page, 'Log out').count(), address).toBe(1);
     }
   });
 
