@@ -54,21 +54,30 @@ export class LetterOrigins {
 
     const seen = this.#seen.get(queue) ?? { end: 0, lastOffsets: new Map(), reading: Promise.resolve() };
     this.#seen.set(queue, seen);
-    const readOn = (): Promise<void> => this.#readOn(queue, seen);
+    const readOn = (): Promise<void> => this.#readOn(queue, seen, queue.nextOffset);
     seen.reading = seen.reading.then(readOn, readOn);
     await seen.reading;
 
     return [...seen.lastOffsets].flatMap(([id, offset]) => (offset >= queue.minOffset ? [this.#nameOf(id)] : []));
   }
 
-  async #readOn(queue: QueueState, seen: Seen): Promise<void> {
+  /** @returns the origins of the messages from `from` to before `to` @throws as at() */
+  async between(topic: string, from: number, to: number): Promise<Origin[]> {
+    const queue = this.#queueOf(topic);
+    if (queue === undefined) return [];
+
+    const seen = { end: from, lastOffsets: new Map<number, number>() };
+    await this.#readOn(queue, seen, Math.min(to, queue.nextOffset));
+    return [...seen.lastOffsets.keys()].map((id) => this.#nameOf(id));
+  }
+
+  async #readOn(queue: QueueState, seen: Omit<Seen, 'reading'>, to: number): Promise<void> {
     const { scheduler } = this.#context;
-    const { nextOffset } = queue;
     const references = new MessageReferences(queue, this.#reader);
-    while (Math.max(seen.end, queue.minOffset) < nextOffset) {
+    while (Math.max(seen.end, queue.minOffset) < to) {
       if (scheduler.shouldYield()) await scheduler.pause('request');
       const offset = Math.max(seen.end, queue.minOffset);
-      const reference = await references.of(offset, nextOffset - offset);
+      const reference = await references.of(offset, to - offset);
       seen.end = offset + (reference?.count ?? 1);
       if (reference !== null) seen.lastOffsets.set(reference.originTopicId, seen.end - 1);
     }

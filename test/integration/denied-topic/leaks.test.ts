@@ -15,7 +15,7 @@ import { http } from './channels/http.ts';
 import { native } from './channels/native.ts';
 import { remoting } from './channels/remoting.ts';
 import { BROKER_NAMES, Company, SALES, type UserName } from './company.ts';
-import { canBeLookedUp, Payroll } from './payroll.ts';
+import { canBeLookedUp, Payroll, type Secret } from './payroll.ts';
 import { groupState, readers, topicState } from './payroll-state.ts';
 import { type Channel, type Findings, type Kind, namesOf, sweep } from './sweep.ts';
 import { findSpots, missingInternalTopics, rewind, type Spot, Targets } from './targets.ts';
@@ -86,7 +86,7 @@ describe.each(CHANNELS)('%s', (name, channel) => {
   ] as const)('a user with %s sees nothing of it, and changes nothing', async (_rights, user) => {
     const state = async () => ({
       ...(await topicState(admin)),
-      ...(await groupState(admin, payroll.secrets, user === 'operator')),
+      ...(await groupState(admin, payroll.secrets)),
       readers: await readers(admin),
     });
     const before = await state();
@@ -114,4 +114,18 @@ test('a search by id does not name the topic', async () => {
 
   expect([...answers].filter((answer) => answer.includes('payroll'))).toEqual([]);
   expect([...answers].join()).toContain('no permission');
+});
+
+test('a refusal repeats an id only to the user who has asked for it', async () => {
+  const { id } = payroll.secrets.find(({ place }) => place === 'delayedByTime') as Secret;
+  const [asker, other] = [company.core('sales'), company.core('analyst')];
+  const refusals = async (core: ClientCore) => (await core.askLeader('a', Op.diagnose, {})).body.refusals ?? [];
+  await expect(asker.askLeader('a', Op.delayCancel, { topic: SALES, id })).rejects.toThrow(`has no message ${id}`);
+
+  const own = (await refusals(asker)).filter(({ detail }) => detail.includes(id));
+  expect(new Set(own.map(({ user }) => user))).toEqual(new Set(['sales']));
+
+  const foreign = (await refusals(other)).filter(({ user }) => user !== 'analyst');
+  expect(foreign).toContainEqual(expect.objectContaining({ topic: SALES, code: 'MESSAGE_NOT_FOUND' }));
+  expect(foreign.filter(({ detail }) => detail !== '')).toEqual([]);
 });

@@ -25,32 +25,19 @@ export function topicState(admin: ClientCore): Promise<object> {
   ]);
 }
 
-/**
- * What belongs to the consumer groups: which topics they read, and what has become of each message.
- * @param mayUseNames the user may use the groups' names, and so make groups of its own where they read nothing
- */
-export async function groupState(admin: ClientCore, secrets: readonly Secret[], mayUseNames: boolean): Promise<object> {
-  const state = {};
-  for (const brokerName of BROKER_NAMES) {
-    const present = mayUseNames ? await readersAt(admin, brokerName) : PAYROLL_GROUPS;
-    const groups = PAYROLL_GROUPS.filter((group) => present.includes(group));
-    Object.assign(state, await answersTo(admin, groupQuestions(groups, secrets), [brokerName]));
-  }
-  return state;
-}
-
-function groupQuestions(groups: readonly string[], secrets: readonly Secret[]): Question[] {
-  const groupTopics = GROUP_TOPIC_PREFIXES.flatMap((prefix) => groups.map((group) => prefix + group));
-  return [
+/** What belongs to the consumer groups: which topics they read, and what has become of each message. */
+export function groupState(admin: ClientCore, secrets: readonly Secret[]): Promise<object> {
+  const groupTopics = GROUP_TOPIC_PREFIXES.flatMap((prefix) => PAYROLL_GROUPS.map((group) => prefix + group));
+  return answersTo(admin, [
     [Op.topicList, { topics: [...SHARED_TOPICS, ...groupTopics] }],
     ...PAYROLL_TOPICS.map((topic): Question => [Op.moveStatus, { topic }]),
-    ...groups.flatMap((group): Question[] => [
+    ...PAYROLL_GROUPS.flatMap((group): Question[] => [
       [Op.groupLag, { group, topic: '' }],
       [Op.groupControls, { group, after: '' }],
       [Op.deadLetterMarks, { group, from: 0, to: 100 }],
     ]),
     ...secrets.filter(canBeLookedUp).map(({ id, topic }): Question => [Op.jobState, { id, topic, group: topic }]),
-  ];
+  ]);
 }
 
 /** The consumer groups that have an offset in one of the topics. Retention and moves wait for them. */
@@ -68,13 +55,9 @@ async function readersAt(admin: ClientCore, brokerName: string): Promise<string[
   return found;
 }
 
-async function answersTo(
-  admin: ClientCore,
-  questions: readonly Question[],
-  brokerNames = BROKER_NAMES,
-): Promise<object> {
+async function answersTo(admin: ClientCore, questions: readonly Question[]): Promise<object> {
   const answers: Record<string, string> = {};
-  for (const brokerName of brokerNames) {
+  for (const brokerName of BROKER_NAMES) {
     for (const [op, request] of questions) {
       answers[`${brokerName} ${op} ${JSON.stringify(request)}`] = await admin.askLeader(brokerName, op, request).then(
         ({ body }) =>

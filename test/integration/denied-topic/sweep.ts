@@ -76,7 +76,7 @@ const NO_ANSWER =
   /\b(DEADLINE_EXCEEDED|CONNECTION_LOST|NO_ROUTE|UNREACHABLE|BUSY|INTERNAL|UNAUTHORIZED|AUTHENTICATION_FAILED|TOO_MANY)/;
 /** The code of an error stands before this place. Later, an answer may list other refusals. */
 const CODE_END = 100;
-/** A user's latest refusals repeat the ids for which it has asked in vain. */
+/** A user's own latest refusals repeat the ids for which it has asked. leaks.test.ts checks that no other user sees them. */
 const OWN_ID = /has no message [0-9A-F]{32}/g;
 const AT_ONCE = 16;
 

@@ -23,6 +23,10 @@ export class ForeignTopics implements StateTable, CommandHandler<typeof FOREIGN_
     return this.#records.size;
   }
 
+  has(name: string): boolean {
+    return this.#records.has(name);
+  }
+
   hasRoomFor(name: string): boolean {
     return this.#records.size < StateLimits.maxForeignTopics || this.#records.has(name);
   }

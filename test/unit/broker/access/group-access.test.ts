@@ -2,6 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { packAfter } from '../../../../src/protocol/after-list.ts';
 import { Op, type RequestOp, type Responses } from '../../../../src/protocol/operations.ts';
 import { Property } from '../../../../src/protocol/properties.ts';
+import { Batch, Codec, sealBatch } from '../../../../src/protocol/record-batch.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import { deletedTopic, newTopic } from '../../../tools/support/topic-requests.ts';
 import { REQUESTS } from '../../protocol/samples.ts';
@@ -23,15 +24,20 @@ const PULL = {
 const TURNS = 100;
 
 /** The group `g` has one dead letter of each of these topics. The user `u` has these entries. */
-async function start(entries: readonly string[], failedIn: readonly string[] = []) {
+async function start(entries: readonly string[], failedIn: readonly string[] = [], batch = makeBatch()) {
   const broker = new SecuredBroker();
   const { harness } = broker;
   const admin = harness.session('admin');
   broker.put('u', entries);
   const user = harness.session('u');
 
-  const ask = async <O extends RequestOp>(op: O, fields: object, session = user): Promise<Responses[O]> => {
-    const requestId = harness.request(session, op, { ...REQUESTS[op], ...fields });
+  const ask = async <O extends RequestOp>(
+    op: O,
+    fields: object,
+    session = user,
+    raw?: Uint8Array,
+  ): Promise<Responses[O]> => {
+    const requestId = harness.request(session, op, { ...REQUESTS[op], ...fields }, raw);
     for (let turn = 0; turn < TURNS && !session.answers.has(requestId); turn++) {
       harness.replica.settle();
       await new Promise(setImmediate);
@@ -42,7 +48,7 @@ async function start(entries: readonly string[], failedIn: readonly string[] = [
 
   for (const topic of ['open', 'payroll', 'payroll-replies']) harness.ask(admin, Op.topicPut, newTopic(harness, topic));
   for (const topic of failedIn) {
-    harness.sent(admin, topic, 0, makeBatch());
+    harness.sent(admin, topic, 0, batch);
     const place = { topic, group: 'g', queueId: 0 };
     const taking = { ...place, from: 'first', ordered: false, tagHashes: [], maxMessages: 1, invisibleMs: 10 };
     const { checkpoint } = await ask(Op.pop, taking, admin);
@@ -70,6 +76,26 @@ describe('dead letters of an allowed and of a denied topic', () => {
     expect(await ask(Op.deadLetterRemove, { group: 'g', offsets: [0] })).toEqual({ errors: [0] });
   });
 
+  test('only the allowed one can be marked as retried', async () => {
+    const { harness, user, ask } = await start([...ANALYST, 'All Group:g'], ['open', 'payroll']);
+    const retry = (offset: number, op: RequestOp = Op.sendRetries) => {
+      const copy = makeBatch({
+        properties: [
+          [
+            [Property.onlyGroup, 'g'],
+            [Property.retriedLetter, String(offset)],
+          ],
+        ],
+      });
+      return ask(op, { parts: [{ topic: 'open', queueId: 0, sizeBytes: copy.length }] }, user, copy);
+    };
+
+    expect(await retry(1)).toBe(REFUSED);
+    await retry(1, Op.sendJobs);
+    await retry(0);
+    expect(harness.machine.retries.marks('g', 0, 2).map(({ offset }) => offset)).toEqual([0]);
+  });
+
   test("the denied one stays closed when its group has left the topic, also for the group's full name", async () => {
     const { harness, admin, ask } = await start([...ANALYST, 'All Group:g'], ['open', 'payroll']);
     harness.machine.groups.named('g')?.offsets.clear();
@@ -80,6 +106,55 @@ describe('dead letters of an allowed and of a denied topic', () => {
     expect(await ask(Op.groupDelete, { group: 'g', deadLetters: true })).toBe(REFUSED);
     expect(await ask(Op.deadLettersPurge, { group: 'g' }, admin)).toEqual({ messages: 2 });
   });
+});
+
+test('a dead letter whose batch cannot be decompressed, and so is sent whole, needs Sub on its topic', async () => {
+  const malformed = makeBatch({ count: 3 });
+  malformed[Batch.codec] = Codec.zstd;
+  sealBatch(malformed);
+  const { admin, ask } = await start([...ANALYST, 'All Group:g'], ['payroll'], malformed);
+
+  expect(await ask(Op.pull, { ...PULL, offset: 0 }, admin)).toMatchObject({ batches: [{}] });
+  expect(await ask(Op.pull, { ...PULL, offset: 0 })).toBe(REFUSED);
+  expect(await ask(Op.messageGet, { ...LETTERS, id: '', offset: 0 })).toBe(REFUSED);
+  expect(await ask(Op.pop, { ...LETTERS, group: 'mine' })).toBe(REFUSED);
+});
+
+test('a member of a shared group settles the retries of its own topic, and no others', async () => {
+  const { harness, admin, ask } = await start([...ANALYST, 'All Group:g']);
+  const topics = ['open', 'payroll'];
+  const member = { group: 'g', member: 'm', queueId: 0 };
+  const { epoch } = await ask(Op.groupJoin, { ...member, topics, retries: true }, admin);
+  const messages = (offset: number) => [{ offset, delayLevel: 0, delayMs: 1, attempts: 1 }];
+  for (const topic of topics) {
+    harness.sent(admin, topic, 0, makeBatch());
+    expect(await ask(Op.sendBack, { ...member, topic, epoch, messages: messages(0) }, admin)).toEqual({ errors: [0] });
+    harness.replica.passTime(1_000);
+    harness.clock.advance(1_000);
+    await new Promise(setImmediate);
+    harness.replica.settle();
+  }
+
+  const topic = '%RETRY%g';
+  const assignment = await ask(Op.groupJoin, { ...member, topics, retries: true }, admin);
+  const owner = { ...member, topic, epoch: assignment.queues.find((queue) => queue.topic === topic)?.epoch };
+  const upTo = (offset: number) => [{ ...owner, offset }];
+  expect(harness.machine.topics.named(topic)?.queues[0]?.nextOffset).toBe(2);
+
+  expect(await ask(Op.sendBack, { ...owner, messages: messages(1) })).toBe(REFUSED);
+  expect(await ask(Op.groupRelease, { ...member, queues: upTo(2) })).toBe(REFUSED);
+  for (const offset of [2, 3]) expect(await ask(Op.offsetCommit, { ...owner, offsets: upTo(offset) })).toBe(REFUSED);
+  expect(await ask(Op.sendBack, { ...owner, messages: messages(0) })).toEqual({ errors: [0] });
+  expect(await ask(Op.groupRelease, { ...member, queues: upTo(1) })).toEqual({});
+});
+
+test("a wildcard does not take the name of a denied queue's group where that reads nothing", async () => {
+  const { ask } = await start(ANALYST);
+
+  for (const op of [Op.groupPause, Op.groupSettingsSet, Op.groupDelete])
+    expect(await ask(op, { group: 'payroll' })).toBe(REFUSED);
+  expect(await ask(Op.groupJoin, { group: 'payroll', topics: ['open'] })).toBe(REFUSED);
+  expect(await ask(Op.groupPause, { group: 'open' })).toMatchObject({ isKnown: false });
 });
 
 test.each([
@@ -99,7 +174,7 @@ describe('a group that reads a denied topic', () => {
 
   test.each([
     ['a wildcard', ANALYST, ['payroll'], [false, false]],
-    ['a wildcard and another of its topics', ANALYST, ['open', 'payroll'], [true, false]],
+    ['a wildcard and another of its topics', ANALYST, ['open', 'payroll'], [false, false]],
     ['its full name', [...ANALYST, 'All Group:g'], ['payroll'], [true, true]],
   ])('%s decides who backs off and pauses, and moves no offset', async (_rights, entries, topics, allowed) => {
     const { ask } = await start(entries, topics);
