@@ -3,11 +3,19 @@
  * of requests, so the client checks the level before it sends them.
  *
  * Brokers from 0.8.0 on serve nobody below that level, and say so in their hello. The hello of 0.7.0 has no level, and
- * equals that of 0.6.0. But their leaders answer `topicList` with `fences` from level 13 on, and that needs no permission.
+ * equals that of 0.6.0. But their leaders answer `topicList` with `fences` from level 13 on, which needs no
+ * permission.
  */
 import type { Clock, Timer } from '../io/clock.ts';
 import { LedgerError } from '../protocol/errors.ts';
-import { isSend, Op, operationOf, type RequestBody, type RequestOp, type ResponseBody } from '../protocol/operations.ts';
+import {
+  isSend,
+  Op,
+  operationOf,
+  type RequestBody,
+  type RequestOp,
+  type ResponseBody,
+} from '../protocol/operations.ts';
 
 /** Only a list of named topics has `fences`. No topic has this name. */
 const PROBE: RequestBody<'topicList'> = { topics: ['%'] };
@@ -15,7 +23,7 @@ const PROBE: RequestBody<'topicList'> = { topics: ['%'] };
 const RAISE_MS = 2_000;
 const AGAIN_MS = 200;
 
-/** Requests that any release answers well enough to find the leaders. */
+/** Any release answers these well enough to find the leaders. They never wait, since a probed leader may be cut off. */
 const BASIC: ReadonlySet<RequestOp> = new Set([Op.ping, Op.route]);
 
 /** Operators must be able to inspect a cluster and to raise its level. Followers cannot be checked. */
@@ -58,7 +66,8 @@ export class LevelCheck {
   }
 
   admit(request: CheckedRequest): void {
-    if (this.#isAncient && !BASIC.has(request.op)) request.refuse(this.#refusal());
+    if (BASIC.has(request.op)) request.send();
+    else if (this.#isAncient) request.refuse(this.#refusal());
     else if (this.#held.length > 0) this.#held.push(request);
     else if (this.#isPassed || !needsLevel(request.op)) request.send();
     else {
@@ -67,10 +76,10 @@ export class LevelCheck {
     }
   }
 
-  /** The connection has ended, and with it the requests. */
-  close(): void {
+  /** The connection has ended. */
+  close(error: LedgerError): void {
     if (this.#timer !== null) this.#clock.clearTimer(this.#timer);
-    this.#held = [];
+    for (const request of this.#held.splice(0)) request.refuse(error);
   }
 
   #probe(): void {

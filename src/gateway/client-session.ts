@@ -115,7 +115,7 @@ export class ClientSession implements Session {
     this.clientId = hello.clientId;
     this.namespace = hello.namespace;
     this.zone = hello.zone;
-    this.agent = hello.agent;
+    this.agent = hello.agentVersion === undefined ? hello.agent : `${hello.agent}/${hello.agentVersion}`;
     this.address = identity?.origin ?? address;
     this.identity = identity;
     this.#connection = connection;

@@ -43,7 +43,7 @@ class Meter {
   }
 }
 
-/** The agent that the command line sends. That of 0.7.0 has no version. */
+/** The agent of the command line. That of 0.7.0 has no version. */
 const COMMAND_LINE = /^ledgermq-cli(\/|$)/;
 
 /**

@@ -31,6 +31,8 @@ export const hello = operation(2, {
     zone: name,
     /** Name and version of the client library. */
     agent: name,
+    /** The version, if `agent` has none. Brokers of 0.7.0 know the command line only by its bare name. */
+    agentVersion: optional(name),
     /** Unused: it would carry a password. */
     credentials: optional(map({ user: name, secret: text })),
     /** Begins a login; see `authenticate`. */
@@ -66,7 +68,7 @@ export const hello = operation(2, {
     /** Always true. Clients of 0.7.0 need them to use `series` in pulls, and `routeVersion` in sends. */
     series: optional(bool),
     routeVersions: optional(bool),
-    /** The broker serves nobody below feature level 13. Missing: the client must check that (src/client/level-check.ts). */
+    /** The broker serves nobody below feature level 13. Missing: the client checks that (client/level-check.ts). */
     enforcesLevel: optional(bool),
     /**
      * The broker's part of the login. Missing although the client sent `auth`: the broker is of a release without

@@ -26,7 +26,7 @@ function connection(answer: () => Answer, hello: { readonly routeVersions?: bool
     for (const op of ops)
       check.admit({ op, send: () => seen.ended.push(op), refuse: ({ message }) => seen.ended.push(message) });
   };
-  return { clock, seen, ask };
+  return { check, clock, seen, ask };
 }
 
 test('a leader at level 13 is asked once, and gets the requests in their order', async () => {
@@ -81,4 +81,19 @@ test('a release that its hello reveals is refused at once', () => {
   const { seen, ask } = connection(() => AT_13, {});
   ask(Op.route, Op.raftStatus);
   expect(seen).toEqual({ probes: 0, ended: [Op.route, expect.stringMatching(/before 0\.7\.0.*upgrade its brokers/)] });
+});
+
+test('the search for another leader does not wait for a probe', () => {
+  const { seen, ask } = connection(() => AT_13);
+  ask(Op.send, Op.route);
+  expect(seen.ended).toEqual([Op.route]);
+});
+
+test('the end of the connection ends the requests that wait between two probes', async () => {
+  const { check, clock, seen, ask } = connection(() => AT_12);
+  ask(Op.send);
+  await clock.run(100);
+  check.close(new LedgerError('CONNECTION_LOST'));
+  await clock.run(3_000);
+  expect(seen).toEqual({ probes: 1, ended: [expect.stringContaining('CONNECTION_LOST')] });
 });
