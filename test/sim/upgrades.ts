@@ -16,10 +16,11 @@ export interface UpgradingBrokers {
 
 /**
  * Starts replicas with the feature level of the last release, and with the current one from their second or third start
- * on.
+ * on. A replica that is added after the upgrade has begun gets the current one, because the level may be raised.
  */
 export function upgradingBrokers(seed: number): UpgradingBrokers {
   const lives = new Map<string, number>();
+  const oldLives = new Map<string, number>();
   const counts = { started: { old: 0, upgraded: 0 }, raises: 0 };
   return {
     get started() {
@@ -32,7 +33,9 @@ export function upgradingBrokers(seed: number): UpgradingBrokers {
       const name = `${config.brokerName}-${config.replicaId}`;
       const life = (lives.get(name) ?? 0) + 1;
       lives.set(name, life);
-      const old = life <= 1 + ((seed + config.replicaId) % MAX_OLD_LIVES);
+      if (life === 1 && counts.started.upgraded === 0)
+        oldLives.set(name, 1 + ((seed + config.replicaId) % MAX_OLD_LIVES));
+      const old = life <= (oldLives.get(name) ?? 0);
       counts.started[old ? 'old' : 'upgraded']++;
       const seen = (what: string, fields: object): void => {
         if (what === 'feature level raised' && 'to' in fields && fields.to !== LOWEST_SERVED_LEVEL) counts.raises++;

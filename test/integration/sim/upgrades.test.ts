@@ -9,13 +9,7 @@ const MIN_RAISES = 2;
 /** @returns how often the level was raised */
 async function upgrade(seed: number): Promise<number> {
   const brokers = upgradingBrokers(seed);
-  let plan = '';
-  const first = (line: string): void => {
-    plan ||= line;
-  };
-  const { failure } = await trySeed(seed, brokers.startBroker, first, ['kill'], []);
-  // A replica that is added or replaced would start with the older release, which a raised group refuses.
-  if (/\b(rot|members|emptied)\//.test(plan)) return 0;
+  const { failure } = await trySeed(seed, brokers.startBroker, () => undefined, ['kill'], []);
   expect(failure, `seed ${seed}`).toBeNull();
   expect(brokers.started.old).toBeGreaterThan(0);
   return brokers.started.upgraded > 0 ? brokers.raises : 0;
