@@ -1,7 +1,7 @@
 /**
  * A priority is a queue: a topic with priorities has that many queues in each broker group, and queue n has the
- * messages of priority n. Pops take the highest first. The number is fixed for an incarnation of the topic. Clients of
- * earlier releases leave it out of the records that they send, so a missing number never removes it.
+ * messages of priority n. Pops take the highest first. The number is fixed for an incarnation of the topic, so a
+ * record without it never removes it.
  */
 export const MIN_PRIORITIES = 2;
 export const MAX_PRIORITIES = 32;

@@ -37,7 +37,7 @@ const GROUP_REMOVED = 1;
 const HAS_LEVEL = 2;
 const MESSAGE_TYPES = ['normal', 'fifo'] as const;
 const DELETED = 1;
-/** The topic has as many priorities as each place has queues. Earlier releases ignore the flag, and pass it on. */
+/** The topic has as many priorities as each place has queues. */
 const HAS_PRIORITIES = 2;
 /** Marks a place that has no permissions of its own: those of the topic apply. */
 const TOPIC_PERM = 0xff;

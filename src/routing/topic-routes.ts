@@ -26,7 +26,7 @@ export function resolveTopic(applied: Iterable<AppliedTopic>): ResolvedTopic {
    * record again, so that record alone does not prove that the topic exists.
    */
   const confirmed = new Set<number>();
-  /** Number of priorities, by incarnation. A group of an earlier release announces the topic without them. */
+  /** Number of priorities, by incarnation. A group may have stored the topic without them, under 0.1.0. */
   const priorities = new Map<number, number>();
 
   for (const { brokerName, record } of applied) {

@@ -52,7 +52,7 @@ export class Caller {
     if (this.#timer !== null) this.#clock.clearTimer(this.#timer);
   }
 
-  /** @param echo of the newest status. A new leader begins with 0, and one of version 0.5.0 has none */
+  /** @param echo of the newest status. A new leader begins with 0, and a status that 0.5.0 has stored has none */
   echoed(echo: number | undefined): void {
     this.#echo = echo === 0 ? (this.#echo ?? 0) : echo;
   }

@@ -22,11 +22,11 @@ const copyReport = map({
   isComplete: bool,
   /** Number of broker groups at the other site; 0: unknown. */
   groups: u16,
-  /** Its read of the archive has lasted for seconds. Missing in version 0.5.0. */
+  /** Its read of the archive has lasted for seconds. */
   isInLongRead: optional(bool),
-  /** The other site echoes its calls. Missing: that is unknown, or one of the sites has version 0.5.0. */
+  /** The other site echoes its calls. Missing: that is unknown. */
   isHeard: optional(bool),
-  /** It cannot take further entries. Missing up to version 0.6.0. */
+  /** It cannot take further entries. */
   isDiskFull: optional(bool),
   /** Why it cannot write its calls. */
   callError: optional(text),

@@ -31,7 +31,8 @@ export interface Imported {
 }
 
 /**
- * @param keepsQueues messages go to their old queues even if their priority does not fit, as happens with messages that a producer before 0.2.0 has stored
+ * @param keepsQueues messages go to their old queues even if their priority does not fit, as happens with messages that
+ * a producer before 0.2.0 has stored
  * @throws LedgerError if the topic does not exist or takes no messages
  */
 export async function planImport(

@@ -3,10 +3,7 @@ import { map, optional, textUpTo, u53, type Value } from '../schema.ts';
 import { name, operation } from './operation.ts';
 import { send } from './send.ts';
 
-/**
- * Like `send`, but each message has a deduplication key. It is an operation of its own so that older brokers refuse it:
- * they would store the duplicates.
- */
+/** Like `send`, but each message has a deduplication key. */
 export const sendDeduplicated = operation(200, {
   needs: 'handler',
   answeredBy: 'any',

@@ -30,7 +30,7 @@ const STAND_INS: Readonly<Partial<Record<Trouble, Trouble>>> = {
   sealed: 'limited',
 };
 
-/** The nearest trouble that release 0.5.0 knows. It rejects an answer with any other `kind`. */
+/** The nearest trouble for `kind` in an answer. Clients refuse unknown values there, but not in `exactKind`. */
 export const basicKindOf = (kind: Trouble): Trouble => STAND_INS[kind] ?? kind;
 
 /**

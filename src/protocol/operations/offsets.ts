@@ -22,7 +22,7 @@ const commitRequest = map({
   member: name,
   epoch: u53,
   offsets: list(map({ topic: name, queueId: u16, offset: boundaryOffset })),
-  /** An offset below the stored one replaces it, as RocketMQ's classic clients expect. That needs feature level 9. */
+  /** An offset below the stored one replaces it, as RocketMQ's classic clients expect. */
   rewinds: optional(bool),
 });
 export const offsetCommit = operation(12, {

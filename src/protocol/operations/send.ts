@@ -50,10 +50,7 @@ export interface SendResult {
   readonly logTimeMs: number;
   /** The text of the error. */
   readonly cause?: string;
-  /**
-   * For each dropped message, the id of the one that has its key; empty if that is not known. Earlier releases send
-   * none.
-   */
+  /** For each dropped message, the id of the one that has its key; empty if that is not known. */
   readonly holders?: readonly string[];
 }
 

@@ -187,7 +187,7 @@ test.each(['is answered', 'hears of the deletion'])(
 // Otherwise the message waits for the busy handler, and stays invisible for as long as that one hangs.
 test('a message that comes after close() is given back, whatever a handler does', async () => {
   const hasSome = (brokerName: string, nowMs: number): boolean => brokerName === 'a' || nowMs > 10_000;
-  const { asked, clock, core } = popGroups(['a', 'b'], hasSome, { knowsPopEnd: false });
+  const { asked, clock, core } = popGroups(['a', 'b'], hasSome, { endsPops: false });
   const consumer = new PopConsumer(core, {
     group: 'g',
     topic: 't',
@@ -331,9 +331,9 @@ test.each([
   [true, 20],
   [false, 210],
 ])(
-  'close() ends the pops that a broker holds, and does not wait for one that cannot (knows how: %s)',
-  async (knowsPopEnd, withinMs) => {
-    const { clock, core } = popGroups(['a', 'b'], () => false, { knowsPopEnd });
+  'close() ends the pops that a broker holds, and does not wait for one that refuses (it ends them: %s)',
+  async (endsPops, withinMs) => {
+    const { clock, core } = popGroups(['a', 'b'], () => false, { endsPops });
     const consumer = new PopConsumer(core, { group: 'g', topic: 't', handler: () => {} });
     await consumer.start();
     await clock.run(1_000);

@@ -30,7 +30,7 @@ export function popGroups(
   has: (brokerName: string, nowMs: number) => boolean = () => true,
   {
     holdsPops = true,
-    knowsPopEnd = true,
+    endsPops = true,
     mostGiven = 20,
     answerMs = 1.3,
     isolates = [] as readonly number[],
@@ -54,7 +54,7 @@ export function popGroups(
     if (op === Op.popDeadLetter) return { body: {} };
     if (op === Op.popRenew) return { body: { isRenewed: true, lost: [] } };
     if (op === Op.popEnd) {
-      if (!knowsPopEnd) throw new LedgerError('UNKNOWN_OPERATION');
+      if (!endsPops) throw new LedgerError('BUSY');
       ends++;
       return { body: {} };
     }
