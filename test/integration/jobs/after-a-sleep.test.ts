@@ -45,6 +45,23 @@ describe.each([
       expect(await mails.counts()).toMatchObject({ waiting: 1, delayed: 3 });
     }));
 
+  test("the delay of a stream's retry counts from the failure", () =>
+    afterSleep(async ({ app, mails, sleep }) => {
+      let attempts = 0;
+      const handler = (message: { text(): string }): void => {
+        if (message.text() !== 'x') return;
+        attempts++;
+        throw new Error('declined');
+      };
+      const delays = { retryBackoffBaseMs: HOUR_MS, retryBackoffCapMs: HOUR_MS, retryJitter: false };
+      await mails.add('x');
+      await app
+        .consumer({ group: 'audit', topic: 'mails', consumeFromWhere: 'first', handler, onError() {}, ...delays })
+        .start();
+      await sleep(SETTLED_MS);
+      expect(attempts).toBe(1);
+    }));
+
   test('a window counts from its send', () =>
     afterSleep(async ({ mails, sleep }) => {
       const add = () => mails.add('x', { dedupKey: 'o-1', dedupWindowMs: HOUR_MS });
