@@ -9,6 +9,7 @@ import { EntryType } from '../../../../../src/replica/types.ts';
 import { BrokerHarness, makeBatch } from '../../../../tools/support/fake-broker.ts';
 import type { FakeSession } from '../../../../tools/support/fake-session.ts';
 import { MemoryIds, MemoryQueues } from '../../../../tools/support/fake-stores.ts';
+import { newTopic } from '../../../../tools/support/topic-requests.ts';
 
 export const SEGMENT = 64 * 1024;
 export const DAY = 24 * 3_600_000;
@@ -42,8 +43,14 @@ export class SmallDisks {
       filesBegin: () => this.filesBegin ?? this.state.startPosition(),
       others: () => this.#reports ?? [this.#disk(1), this.#disk(2)],
     };
-    this.broker = BrokerHarness.ready({ jobs: 2, clicks: 1 }, {}, SEGMENT, { diskWatermark });
+    this.broker = new BrokerHarness({}, SEGMENT, {}, { diskWatermark });
     this.state = this.broker.machine;
+
+    // A leader measures its disk at once, which needs the fields above.
+    this.broker.replica.leadReady();
+    const admin = this.broker.session();
+    for (const [topic, queues] of Object.entries({ jobs: 2, clicks: 1 }))
+      this.broker.ask(admin, Op.topicPut, newTopic(this.broker, topic, { queues }));
     this.session = this.broker.session();
   }
 
