@@ -3,7 +3,7 @@ import { LevelOf } from '../../settings/state/feature-level.ts';
 import type { PopQueue } from './pop-queue.ts';
 
 /** The room that apply has below feature level 10, in total and for one group and queue. */
-export const ROOM_BELOW_V10 = { inAll: 262_144, inQueue: 32_768 } as const;
+const ROOM_BELOW_V10 = { inAll: 262_144, inQueue: 32_768 } as const;
 
 /** A number for each queue, and their sum. */
 class QueueCounts {
