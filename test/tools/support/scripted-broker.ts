@@ -110,7 +110,7 @@ export class ScriptedGroup {
   holdsPulls = true;
   /** Releases get no response, as if they were still in flight. */
   swallowReleases = false;
-  /** false: as at feature level 1, which has no retries. true: the messages never come again. */
+  /** false: the request is refused, so the consumer retries by itself. true: the messages never come again. */
   takesSendBacks = false;
   /** Answers to requests about transactions: a body, or an error. undefined: UNKNOWN_OPERATION. */
   transactions: (request: Request) => object | ErrorCode | undefined = () => undefined;

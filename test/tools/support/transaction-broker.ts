@@ -24,7 +24,7 @@ export interface Half {
   readonly producerGroup: string;
 }
 
-/** A leader with topics T and U of two queues each, and producers. Default feature level: 3. */
+/** A leader with topics T and U of two queues each, and producers. */
 export class TransactionBroker {
   readonly harness: BrokerHarness;
   readonly session: FakeSession;

@@ -243,7 +243,8 @@ describe('consumer', () => {
     await group.clock.run(3_000);
     expect(calls).toBe(2);
     expect(group.committed.get(0)).toBe(1);
-    expect(thrown).toMatchObject([{ message: 'bad listener' }]);
+    // It hears of the handler's error, and that the broker refuses to take the message back.
+    expect(thrown).toMatchObject([{ message: 'bad listener' }, { message: 'bad listener' }]);
   });
 
   test('a short session has heartbeats to match; one that cannot live is refused', () => {

@@ -43,6 +43,7 @@ describe('close() that is called inside a callback', () => {
   test.each(Object.keys(CALLBACKS))('%s: ends everything, soon', async (name) => {
     const group = new ScriptedGroup();
     group.assignment = owned;
+    group.takesSendBacks = true;
     const client: LedgerClient = group.client();
     void client.producer().send({ topic: 't', body: 'm' });
     await group.clock.run(50);

@@ -21,6 +21,7 @@ async function remedies(log: FilledLog, ageMs: number): Promise<string[]> {
 
 test('a group is warned in the last fifth of the retention, unless its topic is kept for longer', async () => {
   const log = filled();
+  log.command({ type: 'backlogPolicySet', topic: 'U', policy: 'drop' });
   await log.pass(57 * HOUR);
   expect(await remedies(log, 57 * HOUR)).toEqual([]);
   await log.pass(HOUR);
@@ -31,6 +32,12 @@ test('a group is warned in the last fifth of the retention, unless its topic is 
   await log.ask(Op.retentionSet, { name: 'U', retentionMs: 30 * DAY, maxBytes: 1 << 30 });
   expect(await remedies(log, 58 * HOUR)).toEqual([]);
   expect(await remedies(log, 25 * DAY)).toHaveLength(1);
+});
+
+test('a group whose backlog is kept is not warned of its age', async () => {
+  const log = filled();
+  await log.pass(58 * HOUR);
+  expect(await remedies(log, 58 * HOUR)).toEqual([]);
 });
 
 test('a group is warned when the log is near its maximum size, however young its messages are', async () => {

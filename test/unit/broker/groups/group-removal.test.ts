@@ -111,6 +111,13 @@ describe('a consumer group is deleted', () => {
 });
 
 describe('a consumer group expires', () => {
+  /** Without a time that an operator has set, the groups of kept topics stay. */
+  const startWithIdleTime = (): ReturnType<typeof start> => {
+    const started = start();
+    apply(started.broker, { type: 'setSetting', name: 'groupIdleIsSet', value: 1 });
+    return started;
+  };
+
   const names = (broker: BrokerHarness, afterMs: number): string[] => {
     broker.replica.passTime(afterMs);
     broker.clock.advance(60_000);
@@ -119,7 +126,7 @@ describe('a consumer group expires', () => {
   };
 
   test('when it is idle for the time that is set, and has nothing to consume', () => {
-    const { broker, session } = start();
+    const { broker, session } = startWithIdleTime();
     commit(broker, session, 'done', 3);
     commit(broker, session, 'behind', 1);
     expect(names(broker, 29 * DAY_MS)).toEqual(['behind', 'done']);
@@ -129,7 +136,7 @@ describe('a consumer group expires', () => {
   });
 
   test('among many, after a search over several turns, and with at most one group that has a topic in each entry', () => {
-    const { broker } = start();
+    const { broker } = startWithIdleTime();
     const { clock, machine, replica } = broker;
     const name = (at: number): string => `job-${String(at).padStart(4, '0')}`;
     apply(broker, {
@@ -153,7 +160,7 @@ describe('a consumer group expires', () => {
   });
 
   test('not with members, and not when expiry is off', () => {
-    const { broker, session } = start();
+    const { broker, session } = startWithIdleTime();
     broker.ask(session, Op.groupJoin, {
       group: 'joined',
       member: 'a@1',

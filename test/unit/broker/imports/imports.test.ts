@@ -4,16 +4,17 @@ import { StateLimits } from '../../../../src/broker/limits.ts';
 import { LevelOf } from '../../../../src/broker/settings/state/feature-level.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
-import { deletedTopic } from '../../../tools/support/topic-requests.ts';
+import { deletedTopic, newTopic } from '../../../tools/support/topic-requests.ts';
 
 const BEGUN = { startedMs: 2 ** 40, layout: 7, isFinished: false };
 const FINISHED = { ...BEGUN, isFinished: true };
 const LATER = { ...BEGUN, startedMs: 2 ** 41 };
 
 function ready(level: number = LevelOf.importRecords): BrokerHarness {
-  const broker = BrokerHarness.ready({ T: 1, U: 1 });
+  const broker = new BrokerHarness();
   broker.featureLevel.announcedLevel = () => level;
-  broker.ask(broker.session(), Op.featureLevelRaise, { level: 0 });
+  broker.replica.leadReady();
+  for (const topic of ['T', 'U']) broker.ask(broker.session(), Op.topicPut, newTopic(broker, topic));
   return broker;
 }
 

@@ -27,6 +27,12 @@ class Jobs extends SmallDisks {
     if (count > 0) this.broker.sent(this.session, 'jobs', 0, makeBatch({ idHigh, count, ...more }));
   }
 
+  /** The group begins with the first job, and has finished those before `offset`. */
+  finishBefore(group: string, offset: number): void {
+    this.place(group, 0);
+    this.run({ type: 'offsetCommit', commits: [[group, '', [[1, 0, offset, 0]]]] });
+  }
+
   async stateOf(low: number, group?: string) {
     return (await this.ask(Op.jobState, jobOf(low, group))).groups?.[0];
   }
@@ -144,7 +150,7 @@ describe('the state of a job', () => {
     await jobs.ask(Op.sendBack, { ...member, topic: 'jobs', queueId: 0, epoch: 0, maxReconsumeTimes: 16, messages });
     await jobs.check(1);
     jobs.place('g', 1);
-    jobs.place('other', 1);
+    jobs.finishBefore('other', 1);
     expect((await jobs.stateOf(0))?.state).toBe('retrying');
     jobs.run({ type: 'backlogPolicySet', topic: '*', policy: 'drop' });
     jobs.run({ type: 'retentionSet', name: 'jobs', retentionMs: 365 * DAY, maxBytes: 1 << 20 });
@@ -161,7 +167,7 @@ describe('the state of a job', () => {
     await jobs.pop({ maxAttempts: 1, maxMessages: 1 });
     jobs.broker.replica.passTime(20_000);
     await jobs.ack(await jobs.pop({ maxAttempts: 1 }), 1);
-    jobs.place('other', 2);
+    jobs.finishBefore('other', 2);
     expect(await jobs.ask(Op.deadLettersPurge, { group: 'g' })).toEqual({ messages: 1 });
     expect(await Promise.all([jobs.stateOf(0), jobs.stateOf(1), jobs.stateOf(0, 'other')])).toEqual([
       { group: 'g', state: 'deadLetter', attempts: 1 },
@@ -175,7 +181,7 @@ describe('the state of a job', () => {
     await jobs.pop({ maxAttempts: 1, maxMessages: 1 });
     jobs.broker.replica.passTime(20_000);
     await jobs.ack(await jobs.pop({ maxAttempts: 1 }), 1);
-    jobs.place('slow', 1);
+    jobs.finishBefore('slow', 1);
     expect(await jobs.stateOf(0)).toMatchObject({ state: 'deadLetter', attempts: 1, letter: { offset: 0 } });
     const statesAfter = async (days: number): Promise<unknown[]> => {
       jobs.fill(4);
@@ -186,7 +192,7 @@ describe('the state of a job', () => {
     };
     expect(await statesAfter(7)).toEqual(['deadLetter', expect.stringMatching(/finished|notRetained/), 'waiting']);
     expect(jobs.deletedSegments).toBeGreaterThan(0);
-    jobs.place('slow', 2);
+    jobs.run({ type: 'offsetCommit', commits: [['slow', '', [[1, 0, 2, 0]]]] });
     expect(await statesAfter(7)).toEqual(['deadLetter', 'notRetained', undefined]);
     expect(await statesAfter(30)).toEqual([undefined, undefined, undefined]);
   });

@@ -35,6 +35,14 @@ export class Notes extends SmallDisks {
     return this.ask(Op.popNotes, { ...JOBS, kind, notes: [{ ...(await this.take()), id: idOf(low), json }] });
   }
 
+  /** Retention packs the results that exist now, and deletes them when their own time is over. */
+  async outliveResults(): Promise<void> {
+    for (const days of [7, 400, 400]) {
+      this.fill(4);
+      await this.check(days);
+    }
+  }
+
   async ends(...lows: number[]): Promise<string[]> {
     const { ends } = await this.ask(Op.jobOutcomes, { ...JOBS, ids: lows.map(idOf), wantsResults: true, waitMs: 0 });
     return ends.map(({ state, json }) => json ?? state);

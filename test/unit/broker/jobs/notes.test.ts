@@ -31,8 +31,7 @@ test('a result outlives its job, and a job that outlives its result is not taken
   // This group makes retention copy both jobs.
   notes.place('slow', 0);
   const { endPosition } = notes.state;
-  notes.fill(4);
-  await notes.check(7);
+  await notes.outliveResults();
   expect(notes.state.startPosition()).toBeGreaterThan(endPosition);
   await notes.write('result', 1, '"kept"');
   expect(await notes.ends(0, 1)).toEqual(['unknown', '"kept"']);

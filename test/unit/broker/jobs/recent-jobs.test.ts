@@ -30,8 +30,7 @@ test('a job that it has forgotten is searched once', async () => {
 test('it forgets a result that a trim has deleted', async () => {
   const { notes } = await twoJobs();
   notes.place('slow', 0);
-  notes.fill(4);
-  await notes.check(7);
+  await notes.outliveResults();
   expect(await notes.ends(0)).toEqual(['unknown']);
 });
 

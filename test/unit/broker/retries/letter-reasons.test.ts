@@ -10,7 +10,7 @@ class LetterLog extends FilledLog {
 
   constructor() {
     super();
-    this.command({ type: 'retentionSet', name: '%DLQ%*', retentionMs: 20 * DAY, maxBytes: 100_000 });
+    this.command({ type: 'setSetting', name: 'deadLetterMs', value: 20 * DAY });
   }
 
   /** Makes one dead letter. */

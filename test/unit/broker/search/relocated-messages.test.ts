@@ -104,11 +104,11 @@ test('so it is while it waits at the head and the trim has not come yet', async 
   log.send({ delayMs: 20 * DAY }, { idLow: 5, bodyBytes: 300 });
   await log.fill(1);
   const { comeBack, looks } = slowIndex(log, 'findId');
-  const { relocated } = log.broker.machine;
-  const moved = relocated.moved.bind(relocated);
+  const { wheel } = log.broker.machine.timers;
+  const markMoved = wheel.markMoved.bind(wheel);
   let startThen = -1;
-  relocated.moved = (position) => {
-    moved(position);
+  wheel.markMoved = (dueMs, position) => {
+    markMoved(dueMs, position);
     if (startThen < 0) startThen = log.start;
     comeBack();
   };

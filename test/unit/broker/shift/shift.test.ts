@@ -11,11 +11,11 @@ import { MISSED_TERMS } from '../../../../src/routing/records.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import { RESPONSES } from '../../protocol/samples.ts';
 import { TimerHarness } from '../delay/timer-harness.ts';
+import { OldLog } from '../state/old-log.ts';
 
 class Group extends TimerHarness {
-  constructor(level: number = LevelOf.shiftedOffsets) {
+  constructor() {
     super({ T: 2 });
-    this.command({ type: 'featureLevelRaise', level });
     this.write(20);
   }
 
@@ -61,10 +61,14 @@ describe('the shift', () => {
 
   test('stays 0 after elections, and after a recovery below its feature level', () => {
     for (const level of [7, 11]) {
-      const group = new Group(level);
-      group.elect(MISSED_TERMS);
-      group.command({ type: 'featureLevelRaise', level: LevelOf.shiftedOffsets });
-      expect(group.elect(1)).toBe(0);
+      const log = new OldLog(level);
+      log.elect(MISSED_TERMS);
+      log.command({ type: 'featureLevelRaise', level: LevelOf.shiftedOffsets });
+      log.elect(1);
+      expect(log.machine.shift.current).toBe(0);
+
+      log.elect(MISSED_TERMS);
+      expect(log.machine.shift.current).toBeGreaterThan(0);
     }
   });
 

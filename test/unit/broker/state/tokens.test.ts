@@ -10,12 +10,12 @@ import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import { FakeRoutes } from '../../../tools/support/fake-routes.ts';
 import { MemoryIds, MemoryQueues } from '../../../tools/support/fake-stores.ts';
 import { TimerHarness } from '../delay/timer-harness.ts';
+import { OldLog } from './old-log.ts';
 
 /** Groups that begin alike: one stands for the log that was lost, another for the copy from which it is recovered. */
 class History extends TimerHarness {
-  constructor(level: number = FEATURE_LEVELS.v8) {
+  constructor() {
     super({ T: 1 });
-    this.command({ type: 'featureLevelRaise', level });
     this.write(1);
   }
 
@@ -155,12 +155,14 @@ describe('after a recovery', () => {
     expect(publish.mock.calls).toMatchObject([[{ name: 'T' }, floor, floor]]);
   });
 
-  test('below level 8 tokens stay log indexes, as older replicas have them, until the level is raised', () => {
-    const group = new History(FEATURE_LEVELS.v7);
-    group.recover();
-    expect(group.join('a')).toBe(group.broker.machine.appliedIndex);
-    group.command({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v8 });
-    expect(group.join('a')).toBe(group.now * 1_024);
+  test('in a log below level 8, tokens stay log indexes until the level is raised', () => {
+    const log = new OldLog(FEATURE_LEVELS.v7);
+    const { machine, replica } = log;
+    log.elect(MISSED_TERMS + 1);
+    expect(machine.tokens.of(machine.appliedIndex)).toBe(machine.appliedIndex);
+
+    log.command({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v8 });
+    expect(machine.tokens.of(machine.appliedIndex)).toBe(replica.logTimeMs() * 1_024);
   });
 });
 

@@ -1,9 +1,11 @@
 import { describe, expect, test } from 'vitest';
 import { parseDelayLevels } from '../../../../../src/base/delay-table.ts';
+import { LevelOf } from '../../../../../src/broker/settings/state/feature-level.ts';
 import { ENTRY_HEADER_BYTES } from '../../../../../src/log/layout.ts';
 import { ERRORS } from '../../../../../src/protocol/errors.ts';
 import { SCHEDULE_TOPIC } from '../../../../../src/protocol/names.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
+import { OldLog } from '../../state/old-log.ts';
 import { delayed, TimerHarness } from '../timer-harness.ts';
 
 describe('delay levels', () => {
@@ -128,11 +130,25 @@ describe('delay levels', () => {
     expect(timers.delivered()).toBe(1);
   });
 
-  test('a table of other delays: pending messages follow it, also when it is shorter', async () => {
+  test.each([
+    [LevelOf.lastingDelays - 1, [70, 70]],
+    [LevelOf.lastingDelays, [10_000, 7_200_000]],
+  ])('in a log of feature level %i, pending messages wait %j ms after a change of the table', (level, waitsMs) => {
+    const log = new OldLog(level);
+    log.command({ type: 'topicCreate', name: 'T', queues: 1, perm: 6, messageType: 'normal', replication: 2 });
+    for (const level of [3, 18]) log.batch(1, 0, delayed({ level }, { idLow: level }));
+    log.command({ type: 'delayLevelsSet', delaysMs: [50, 60, 70] });
+
+    const { levels } = log.machine.timers;
+    expect([levels.pending(3), levels.pending(18)]).toEqual([1, 1]);
+    expect([levels.waitMs(3), levels.waitMs(18)]).toEqual(waitsMs);
+  });
+
+  test('a level above the table means its last one, and an empty table changes nothing', async () => {
     const timers = new TimerHarness();
+    timers.command({ type: 'delayLevelsSet', delaysMs: [50, 60, 70] });
     timers.send({ level: 3 });
     timers.send({ level: 18 });
-    timers.command({ type: 'delayLevelsSet', delaysMs: [50, 60, 70] });
     await timers.pass(69);
     expect(timers.delivered()).toBe(0);
     await timers.pass(1);

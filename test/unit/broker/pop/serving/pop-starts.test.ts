@@ -50,8 +50,10 @@ test('a large start has small entries, and the pop waits for all', () => {
   const sizes: unknown[] = [];
   while (!replica.allApplied()) {
     expect(answer()).toBeUndefined();
-    const command = decodeCommand(replica.entry(replica.positions.length).body);
-    sizes.push(command.type === 'offsetCommit' && command.commits[0]?.[2].length);
+    for (let index = replica.appliedIndex() + 1; index <= replica.closeGroup(); index++) {
+      const command = decodeCommand(replica.entry(index).body);
+      if (command.type === 'offsetCommit') sizes.push(command.commits[0]?.[2].length);
+    }
     replica.commit();
   }
   finish();
