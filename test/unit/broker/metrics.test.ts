@@ -74,20 +74,18 @@ describe('what the broker reports to its metrics', () => {
     const fill = (): void => {
       for (let i = 0; i < 10; i++) broker.sent(timers.session, 'T', 0, makeBatch({ bodyBytes: 14_000 }));
     };
-    fill();
-    const before = Math.floor(broker.machine.endPosition / SEGMENT) * SEGMENT;
-    timers.send({ delayMs: 2 * DAY });
-    fill();
+    // Retention copies a few waiting messages, but not a log that is full of them.
+    for (let i = 0; i < 20; i++) timers.send({ delayMs: 2 * DAY }, { bodyBytes: 14_000 });
     timers.command({ type: 'setSetting', name: 'retentionMs', value: 1 });
     await timers.pass(60_000);
     const newest = Math.floor(broker.machine.endPosition / SEGMENT) * SEGMENT;
-    expect(broker.machine.startPosition()).toBe(before);
-    expect(pinned()).toBe(newest - before);
+    expect(broker.machine.startPosition()).toBe(0);
+    expect(pinned()).toBe(newest);
     await timers.pass(2 * DAY, DAY);
     await timers.pass(60_000);
     // Delivered by reference: the bytes are pinned until the segment of the delivery is deleted, and that one is still
     // being written.
-    expect(pinned()).toBe(newest - before);
+    expect(pinned()).toBe(newest);
     fill();
     await timers.pass(60_000);
     await timers.pass(60_000);

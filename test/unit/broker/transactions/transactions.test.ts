@@ -508,29 +508,34 @@ describe('the log’s start', () => {
   const SEGMENT = 64 * 1024;
   const HOUR = 3_600_000;
 
-  test('it waits for a half message; a committed one is as old as its commit', () => {
+  test('it passes half messages, which are copied; a committed one is as old as its commit', async () => {
     const broker = new TransactionBroker({}, { retentionMs: 3 * HOUR }, SEGMENT);
     const { replica, machine, clock } = broker.harness;
     const [waits, committed] = [broker.half({ immunity: '999999' }), broker.half()];
-    const hours = (count: number): void => {
+    const hours = async (count: number): Promise<void> => {
       for (let hour = 0; hour < count; hour++) {
         for (let i = 0; i < 4; i++) broker.harness.sent(broker.session, 'T', 1, makeBatch({ bodyBytes: 14_000 }));
         replica.passTime(HOUR);
       }
       clock.advance(10_000);
-      replica.settle();
+      for (let turn = 0; turn < 60; turn++) {
+        await new Promise(setImmediate);
+        clock.runDeferred();
+        replica.settle();
+      }
     };
-    hours(6);
-    expect(broker.end(committed, 'commit')).toBe(0);
-    hours(2);
-    expect(machine.startPosition()).toBe(0);
-    expect(broker.end(waits, 'rollback')).toBe(-1);
-    hours(0);
-    // The reference of the commit is two hours old, so the log keeps the message that it refers to.
-    expect(machine.startPosition()).toBe(0);
-    expect(broker.visible()).toEqual([[0, 2]]);
-    hours(6);
+
+    await hours(6);
     expect(machine.startPosition()).toBeGreaterThan(committed.transaction);
+    expect(broker.end(committed, 'commit')).toBe(0);
+
+    await hours(2);
+    expect(broker.end(waits, 'rollback')).toBe(-1);
+    await hours(0);
+    // The reference of the commit is two hours old, so the log keeps the message that it refers to.
+    expect(broker.visible()).toEqual([[0, 2]]);
+
+    await hours(6);
     expect(broker.visible('T', 0)).toEqual([]);
   });
 });
