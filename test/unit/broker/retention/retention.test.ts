@@ -89,7 +89,7 @@ describe('retention', () => {
     expect(await check()).toBe(Math.floor(broker.replica.endPosition() / SEGMENT) * SEGMENT);
   });
 
-  test('by default: from 75 % on what all groups have consumed goes, from 85 % on the oldest, and from 90 % on nothing is taken', async () => {
+  test('by default, with the policy drop: from 75 % on what all groups have consumed goes, from 85 % on the oldest, and from 90 % on nothing is taken', async () => {
     const own = { freeBytes: 900_000, totalBytes: 1_000_000 };
     const other = { ...own };
     const broker = filled({ percent: null, space: async () => own, others: () => [other] });
@@ -100,7 +100,9 @@ describe('retention', () => {
       broker.replica.settle();
       return broker.machine.startPosition() / SEGMENT;
     };
-    other.freeBytes = 150_001;
+    command(broker, { type: 'backlogPolicySet', topic: '*', policy: 'drop' });
+    // Trims begin one segment early.
+    other.freeBytes = 150_001 + SEGMENT;
     expect(await check()).toBe(0);
     const commit = (queueId: number, offset: number): void => {
       broker.request(session, Op.offsetCommit, {
@@ -117,7 +119,7 @@ describe('retention', () => {
     // Two segments are consumed; 99,999 bytes are above 75 %.
     expect(await check()).toBe(2);
     // The other replica's disk is fuller than the leader's.
-    other.freeBytes = 149_999;
+    other.freeBytes = 149_999 + SEGMENT;
     expect(await check()).toBe(3);
     own.freeBytes = 50_000;
     other.freeBytes = 50_000;

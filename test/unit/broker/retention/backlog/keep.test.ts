@@ -121,7 +121,8 @@ describe('a kept backlog', () => {
     const entries = disks.broker.replica.positions.length;
     disks.beginCheck(7);
     await disks.settle(() => disks.broker.replica.positions.length === entries + 3 && disks.place('g', 0));
-    expect([disks.deletedSegments, disks.state.retained.size]).toEqual([0, 3]);
+    const copies = disks.state.topics.queue(1, 0)?.retained;
+    expect([disks.deletedSegments, copies?.begin, copies?.end]).toEqual([0, 2, 5]);
     await disks.check();
     expect([disks.deletedSegments, await disks.read(), disks.drops]).toEqual([3, [0, 1, 2, 3, 4], []]);
     disks.expectSameElsewhere();

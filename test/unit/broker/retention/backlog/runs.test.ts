@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest';
-import { NO_LIMIT } from '../../../../../src/base/task.ts';
 import type { BrokerContext } from '../../../../../src/broker/context.ts';
 import { WaitingReferences } from '../../../../../src/broker/delay/waiting-references.ts';
 import { Reader } from '../../../../../src/broker/pull/reader.ts';
@@ -122,9 +121,14 @@ test('the second copy of dead letters is planned with the size of their reasons'
   disks.fill(2);
   const { state, broker } = disks;
   const queue = state.topics.named('%DLQ%g')?.queues[0] as QueueState;
-  const context = { state, replica: broker.replica, scheduler: NO_LIMIT, limits: {} } as unknown as BrokerContext;
+  const context = {
+    state,
+    replica: broker.replica,
+    scheduler: broker.scheduler,
+    limits: {},
+  } as unknown as BrokerContext;
   const costs = new CopyCosts(context, new WaitingReferences(context, new Reader(context)));
-  const { reaches } = await costs.survey(new Map([[queue, 0]]), state.endPosition);
+  const [{ reaches }] = await Promise.all([costs.survey(new Map([[queue, 0]]), state.endPosition), disks.settle()]);
   expect([queue.minOffset, queue.logMinOffset]).toEqual([0, letters]);
   expect(reaches.at(-1)?.copyBytes).toBeGreaterThan((queue.retained?.bytes ?? 0) + letters * reasonBytes);
 });

@@ -140,16 +140,24 @@ export class SmallDisks {
     return this.ask(Op.pop, { ...request, from: 'first', invisibleMs: 10_000, ordered: false, tagHashes: [], ...more });
   }
 
-  /** The numbers of the retained jobs. */
+  /** The numbers of the retained jobs. One pull may end with a run of copies. */
   async read(topic = 'jobs', queueId = 0): Promise<number[]> {
-    const offset = this.state.topics.named(topic)?.queues[queueId]?.minOffset ?? 0;
-    const id = this.broker.pull(this.session, { topic, queueId, offset });
-    await this.settle();
-    let end = 0;
-    return (this.session.answers.get(id) as PullResponse).batches.map(({ sizeBytes }) => {
-      end += sizeBytes;
-      return this.session.raws.get(id)?.[end - 1] as number;
-    });
+    const queue = this.state.topics.named(topic)?.queues[queueId];
+    const numbers: number[] = [];
+    let offset = queue?.minOffset ?? 0;
+    do {
+      const id = this.broker.pull(this.session, { topic, queueId, offset });
+      await this.settle();
+      const { batches, nextOffset } = this.session.answers.get(id) as PullResponse;
+      let end = 0;
+      for (const { sizeBytes } of batches) {
+        end += sizeBytes;
+        numbers.push(this.session.raws.get(id)?.[end - 1] as number);
+      }
+      if (nextOffset <= offset) break;
+      offset = nextOffset;
+    } while (offset < (queue?.nextOffset ?? 0));
+    return numbers;
   }
 
   /** A replica that replays the log, and one that restores a snapshot, have the same state. */

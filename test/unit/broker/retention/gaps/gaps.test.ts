@@ -1,8 +1,10 @@
 import { describe, expect, test, vi } from 'vitest';
 import { SkippedStarts } from '../../../../../src/broker/offsets/skipped-starts.ts';
 import type { PopReceipt } from '../../../../../src/broker/pop/state/commands.ts';
+import { Slicer } from '../../../../../src/broker/pull/slices.ts';
 import type { QueueState } from '../../../../../src/broker/topics/state/topics.ts';
 import { ReceivedBatch } from '../../../../../src/client/message.ts';
+import { ERRORS } from '../../../../../src/protocol/errors.ts';
 import type { PullResponse } from '../../../../../src/protocol/operations/pull.ts';
 import { messagesIn } from '../../../../../src/protocol/operations/topics.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
@@ -293,17 +295,22 @@ describe.each(['memory', 'files'])('a pull from %s leaves out the gaps within a 
   });
 });
 
-test('a stream can send back a job in a gap while its batch is stored', async () => {
+test.each([
+  ['can send back a job in a gap if its batch was copied whole, as at feature level 12', true, 0, 1],
+  ['cannot send back a job that was sliced off its batch', false, ERRORS.MESSAGE_NOT_FOUND.number, 0],
+])('a stream %s', async (_name, isWhole, error, pending) => {
   const jobs = new Jobs();
   jobs.broker.sent(jobs.session, 'jobs', 0, makeBatch({ count: 3 }));
   jobs.finishExcept([0]);
-  await jobs.trim();
+  const slicing = vi.spyOn(Slicer.prototype, 'only');
+  if (isWhole) slicing.mockReturnValue(null);
+  await jobs.trim().finally(() => slicing.mockRestore());
   jobs.place('stream', 0);
   const { queues } = jobs.broker.join(jobs.session, 'stream', 'm', ['jobs']);
   const owner = { group: 'stream', member: 'm', epoch: queues[0]?.epoch ?? 0 };
   const messages = [{ offset: 2, attempts: 1, delayLevel: 0, delayMs: DAY / 2 }];
-  await jobs.ask(Op.sendBack, { ...owner, topic: 'jobs', queueId: 0, maxReconsumeTimes: 9, messages });
-  expect([jobs.queue.gaps.has(2), jobs.state.timers.wheel.pending]).toEqual([true, 1]);
+  const answer = await jobs.ask(Op.sendBack, { ...owner, topic: 'jobs', queueId: 0, maxReconsumeTimes: 9, messages });
+  expect([answer.errors, jobs.queue.gaps.has(2), jobs.state.timers.wheel.pending]).toEqual([[error], true, pending]);
   expect(await jobs.ask(Op.jobCount, { topic: 'jobs', group: 'stream' })).toMatchObject({ waiting: 1 });
 });
 
