@@ -15,7 +15,7 @@ import { http } from './channels/http.ts';
 import { native } from './channels/native.ts';
 import { remoting } from './channels/remoting.ts';
 import { BROKER_NAMES, Company, SALES, type UserName } from './company.ts';
-import { canBeLookedUp, Payroll, type Secret } from './payroll.ts';
+import { canBeLookedUp, Payroll } from './payroll.ts';
 import { groupState, readers, topicState } from './payroll-state.ts';
 import { type Channel, type Findings, type Kind, namesOf, sweep } from './sweep.ts';
 import { findSpots, missingInternalTopics, rewind, type Spot, Targets } from './targets.ts';
@@ -102,7 +102,7 @@ describe.each(CHANNELS)('%s', (name, channel) => {
   });
 });
 
-test('a search by id does not name the topic', async () => {
+test('a search by id does not name the topic, and its refusal no id', async () => {
   const analyst = company.core('analyst');
   const answers = new Set<string>();
   for (const brokerName of BROKER_NAMES) {
@@ -113,19 +113,7 @@ test('a search by id does not name the topic', async () => {
   }
 
   expect([...answers].filter((answer) => answer.includes('payroll'))).toEqual([]);
-  expect([...answers].join()).toContain('no permission');
-});
-
-test('a refusal repeats an id only to the user who has asked for it', async () => {
-  const { id } = payroll.secrets.find(({ place }) => place === 'delayedByTime') as Secret;
-  const [asker, other] = [company.core('sales'), company.core('analyst')];
-  const refusals = async (core: ClientCore) => (await core.askLeader('a', Op.diagnose, {})).body.refusals ?? [];
-  await expect(asker.askLeader('a', Op.delayCancel, { topic: SALES, id })).rejects.toThrow(`has no message ${id}`);
-
-  const own = (await refusals(asker)).filter(({ detail }) => detail.includes(id));
-  expect(new Set(own.map(({ user }) => user))).toEqual(new Set(['sales']));
-
-  const foreign = (await refusals(other)).filter(({ user }) => user !== 'analyst');
-  expect(foreign).toContainEqual(expect.objectContaining({ topic: SALES, code: 'MESSAGE_NOT_FOUND' }));
-  expect(foreign.filter(({ detail }) => detail !== '')).toEqual([]);
+  const refusals = [...answers].filter((answer) => answer.includes('no permission'));
+  expect(refusals).not.toEqual([]);
+  expect(payroll.secrets.filter(({ id }) => refusals.join().includes(id))).toEqual([]);
 });

@@ -123,7 +123,7 @@ export class Payroll {
 
     await this.#add('delayedByTime', { delayMs: HOUR_MS });
     await this.#add('delayedByLevel', { delayTimeLevel: 17 });
-    await this.#add('waiting', { dedupKey: this.#marker('waiting', 'dedupKey') });
+    await this.#add('waiting', { dedupKey: this.#marker('waiting', 'dedupKey'), dedupWindowMs: HOUR_MS });
   }
 
   /** A job that fails. The other job of its batch is finished, and no reader of the failed one may get it. */

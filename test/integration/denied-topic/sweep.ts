@@ -76,8 +76,6 @@ const NO_ANSWER =
   /\b(DEADLINE_EXCEEDED|CONNECTION_LOST|NO_ROUTE|UNREACHABLE|BUSY|INTERNAL|UNAUTHORIZED|AUTHENTICATION_FAILED|TOO_MANY)/;
 /** The code of an error stands before this place. Later, an answer may list other refusals. */
 const CODE_END = 100;
-/** A user's own latest refusals repeat the ids for which it has asked. leaks.test.ts checks that no other user sees them. */
-const OWN_ID = /has no message [0-9A-F]{32}/g;
 const AT_ONCE = 16;
 
 /** @param kinds in the order in which their requests are sent */
@@ -92,7 +90,7 @@ export async function sweep(
     if (NO_ANSWER.test(answer.slice(0, CODE_END))) throw new Error(`${name} ${asked}: ${answer}`);
     if (REFUSAL.test(answer)) findings.refused.add(name);
 
-    const text = withDecoded(answer.replaceAll(OWN_ID, ''));
+    const text = withDecoded(answer);
     for (const found of new Set([...markersIn(text), ...targets.idsIn(text)])) {
       // An answer may repeat the key or id that its request has named.
       if (withDecoded(asked).includes(found)) continue;
