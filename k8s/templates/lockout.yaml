@@ -35,7 +35,9 @@ Keep the choice in your values. The steps are in docs/operations/kubernetes-oper
   {{- else }}
     {{- /* Volumes and secrets outlast their StatefulSet, and also `helm uninstall`. */}}
     {{- $hasRun := lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-0" $set) }}
-    {{- $isOpen = and $hasRun (not (lookup "v1" "Secret" $.Release.Namespace (printf "%s-admin" $name))) }}
+    {{- $hadAdmin := lookup "v1" "Secret" $.Release.Namespace (printf "%s-admin" $name) }}
+    {{- /* In the chart of 0.7.0, security.optional made logins optional, too. */}}
+    {{- $isOpen = and $hasRun (or (not $hadAdmin) $.Values.security.optional) }}
   {{- end }}
 
   {{- if and $isOpen (not $isChosen) }}
