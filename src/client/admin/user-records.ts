@@ -6,7 +6,7 @@ import {
   onTopic,
   type ResourceKind,
 } from '../../protocol/access/actions.ts';
-import { fullNameHint, PermissionRules, type Verdict } from '../../protocol/access/permission-rules.ts';
+import { PermissionRules, type Verdict } from '../../protocol/access/permission-rules.ts';
 import { type Permission, resourceOf, showPermission, sourceOf } from '../../protocol/access/permissions.ts';
 import type { UserRecord } from '../../protocol/access/user.ts';
 import { LedgerError } from '../../protocol/errors.ts';
@@ -83,16 +83,18 @@ export interface Question {
  * given
  */
 export function explain(user: User, { resource, action, from }: Question): Explanation {
-  const { kind, name, actions } = needOf(resource, action);
+  const need = needOf(resource, action);
+  const { kind, name, actions } = need;
   if (!user.enabled) return { allowed: false, by: null, reason: 'the user is disabled and cannot log in' };
   if (user.type === 'super') return { allowed: true, by: null, reason: 'a super user may do everything' };
   const [needed = action] = actionsIn(actions);
   const asked = `${needed} on ${kind}:${name}`;
+  const rules = new PermissionRules(user.permissions);
   const { allowed, by } =
     from === undefined
       ? verdictAnywhere(user.permissions, kind, name, needed, asked)
-      : new PermissionRules(user.permissions).verdict(kind, name, needed, addressOf(from));
-  if (by === null) return { allowed, by, reason: `no entry matches ${asked}${fullNameHint(kind, name, actions)}` };
+      : rules.verdict(kind, name, needed, addressOf(from));
+  if (by === null) return { allowed, by, reason: `no entry matches ${asked}${rules.mismatchHint(need)}` };
   return { allowed, by, reason: `this entry decides about ${asked}` };
 }
 

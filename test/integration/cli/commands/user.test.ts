@@ -33,6 +33,9 @@ describe('ledgermq user', () => {
     expect((await user([...asked, 'Sub', '--from', '10.1.2.3'])).stdout).toBe(
       'allowed: Allow Sub Topic:orders* from 10.0.0.0/8\n',
     );
+    expect((await user([...asked, 'Sub', '--from', '192.0.2.1'])).stdout).toBe(
+      'refused: no entry matches Sub on Topic:orders; an entry allows it only from other addresses\n',
+    );
     expect((await user([...asked, 'Pub'])).stdout).toBe('refused: no entry matches Pub on Topic:orders\n');
     expect(await user([...asked, 'Sub'])).toMatchObject({
       exit: 2,
