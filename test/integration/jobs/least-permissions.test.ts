@@ -188,4 +188,9 @@ describe('a denied topic', { timeout: 60_000 }, () => {
     expect(existing.stderr).not.toMatch(/TOPIC_NOT_FOUND|there is no topic/);
     expect(await ask('absence')).toEqual(existing);
   });
+
+  test.each(['reset-offset --to first', 'skip'])('gets no report of a refused group %s', async (line) => {
+    const ran = await run('operator', 'group', ...line.split(' '), 'payroll', '--topic', 'payroll');
+    expect(ran).toMatchObject({ exit: 1, stdout: '', stderr: expect.stringContaining('NO_PERMISSION') });
+  });
 });
