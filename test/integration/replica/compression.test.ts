@@ -1,10 +1,12 @@
 import { expect, test } from 'vitest';
+import { RING_BYTES } from '../../../src/log/recovery/ring.ts';
 import type { SimDisk } from '../../sim/disk.ts';
 import { Group } from '../../unit/replica/loaded-group.ts';
 
 const LOG = '/data/commitlog';
 const ALL = [1, 2, 3];
 const KIB = 1024;
+const SEGMENT = 256 * KIB;
 
 const compressed = (disk: SimDisk): string[] => disk.paths(LOG).filter((path) => path.endsWith('.zst'));
 const rawCount = (disk: SimDisk): number => disk.paths(LOG).filter((path) => !path.includes('.zst')).length;
@@ -13,7 +15,7 @@ const filesOf = (disk: SimDisk): string[] =>
 
 /** The load writes 200 KiB a second. */
 async function loaded(loadMs: number): Promise<Group> {
-  const group = new Group(1, { segmentBytes: 256 * KIB, catchUpBytesPerSecond: 16 * KIB * KIB });
+  const group = new Group(1, { segmentBytes: SEGMENT, catchUpBytesPerSecond: 16 * KIB * KIB });
   for (const id of ALL) group.start(id, ALL);
   await group.run(loadMs);
   await group.rest();
@@ -40,15 +42,17 @@ const DAMAGES: Record<string, (disk: SimDisk, path: string) => unknown> = {
 
 test.each(Object.entries(DAMAGES))(
   '%s files are repaired from a peer, and only few are raw at a time',
-  async (_, damage) => {
+  async (kind, damage) => {
     const group = await loaded(16_000);
     group.kill(3);
     const paths = compressed(group.disk(3));
     expect(paths.length).toBeGreaterThan(9);
     for (const path of paths) damage(group.disk(3), path);
     group.start(3, ALL);
-    // Two are those at the log's end.
-    expect(await watched(group, 20_000)).toBeLessThanOrEqual(5);
+    // Two are those at the log's end. If whole files are lost, the ring restores the newest ones at once. It spans
+    // several of these tiny segments, but only a part of a real one.
+    const atEnd = kind === 'emptied' || kind === 'missing' ? RING_BYTES / SEGMENT : 2;
+    expect(await watched(group, 20_000)).toBeLessThanOrEqual(atEnd + 3);
     expect(group.events.get(3)).not.toContain('directory set aside');
     expect(compressed(group.disk(3))).toEqual(compressed(group.disk(1)));
     expect(filesOf(group.disk(3))).toEqual(filesOf(group.disk(1)));
