@@ -42,7 +42,6 @@ export class FakeReplica implements ReplicaApi {
   fresh = true;
   inSync = true;
   refusal: ProposeRefusal | null = null;
-  full = false;
   /** Bytes on disk for each byte of the log; below 1 if segments are compressed. */
   diskShare = 1;
   /** How far log time is ahead of the clocks. */
@@ -213,9 +212,6 @@ export class FakeReplica implements ReplicaApi {
   }
   readFollowers(): readonly number[] {
     return this.followers;
-  }
-  diskFull(): boolean {
-    return this.full;
   }
   endPosition(): number {
     return this.#end;

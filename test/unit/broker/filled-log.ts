@@ -1,5 +1,7 @@
 import { expect } from 'vitest';
+import type { DiskWatermark } from '../../../src/broker/retention/disk-guard.ts';
 import { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
+import type { DiskSpace } from '../../../src/io/disk.ts';
 import { formatMessageId } from '../../../src/protocol/message-id.ts';
 import type { PullResponse } from '../../../src/protocol/operations/pull.ts';
 import { makeBatch } from '../../tools/support/fake-broker.ts';
@@ -12,12 +14,21 @@ export const DAY = 24 * HOUR;
 const HIGH = Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8);
 export const idOf = (low: number): string => formatMessageId({ high: HIGH, low });
 
+/** A disk without thresholds, whose free space the test sets. It is full below its reserve of one segment. */
+export class ManualDisk implements DiskWatermark {
+  readonly percent = 0;
+  readonly reserveBytes = SEGMENT;
+  readonly totalBytes = 1_000 * SEGMENT;
+  freeBytes = this.totalBytes;
+  readonly space = async (): Promise<DiskSpace> => ({ freeBytes: this.freeBytes, totalBytes: this.totalBytes });
+}
+
 /** A leader whose log keeps 72 hours. Messages to topic U fill the log. */
 export class FilledLog extends TimerHarness {
   #filled = 1_000_000;
 
-  constructor() {
-    super({ T: 2, U: 1 }, SEGMENT);
+  constructor(disk?: ManualDisk) {
+    super({ T: 2, U: 1 }, SEGMENT, {}, disk);
   }
 
   get start(): number {

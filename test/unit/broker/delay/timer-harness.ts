@@ -1,6 +1,7 @@
 import { readU32 } from '../../../../src/base/bytes.ts';
 import type { BrokerLimits } from '../../../../src/broker/limits.ts';
 import { type DeliveryReference, encodeDelivery } from '../../../../src/broker/references/state/delivery.ts';
+import type { DiskWatermark } from '../../../../src/broker/retention/disk-guard.ts';
 import { type Command, encodeCommand } from '../../../../src/broker/state/commands.ts';
 import type { PullResponse } from '../../../../src/protocol/operations/pull.ts';
 import type { PulledBatch } from '../../../../src/protocol/pulled-batch.ts';
@@ -28,8 +29,13 @@ export class TimerHarness {
   readonly session: FakeSession;
   #idLow = 0;
 
-  constructor(topics: Record<string, number> = { T: 2 }, segmentBytes?: number, limits: Partial<BrokerLimits> = {}) {
-    this.broker = BrokerHarness.ready(topics, limits, segmentBytes);
+  constructor(
+    topics: Record<string, number> = { T: 2 },
+    segmentBytes?: number,
+    limits: Partial<BrokerLimits> = {},
+    diskWatermark?: DiskWatermark,
+  ) {
+    this.broker = BrokerHarness.ready(topics, limits, segmentBytes, diskWatermark && { diskWatermark });
     this.session = this.broker.session();
   }
 

@@ -2,8 +2,8 @@ import { describe, expect, test, vi } from 'vitest';
 import { BUCKET_MS } from '../../../../../src/broker/delay/state/timer-wheel.ts';
 import { TimerHeap } from '../../../../../src/broker/delay/timer-heap.ts';
 import { WHEEL_TOPIC } from '../../../../../src/protocol/names.ts';
-import { makeBatch } from '../../../../tools/support/fake-broker.ts';
 import { delayed, TimerHarness } from '../../../../unit/broker/delay/timer-harness.ts';
+import { FilledLog } from '../../../../unit/broker/filled-log.ts';
 
 const HOUR = 3_600_000;
 const DAY = 24 * HOUR;
@@ -243,28 +243,23 @@ describe('delivery at any time', () => {
     expect(timers.delivered()).toBe(1);
   });
 
-  test('nothing that waits is trimmed, nor what a retained delivery points at: its age counts from the delivery', async () => {
-    const timers = new TimerHarness({ T: 1, U: 1 }, 16_384);
-    const fill = async (segments: number): Promise<void> => {
-      for (let i = 0; i < 2 * segments; i++)
-        timers.broker.sent(timers.session, 'U', 0, makeBatch({ bodyBytes: 8_000 }));
-      await timers.pass(DAY);
-    };
-    const start = (): number => timers.broker.machine.startPosition();
-    timers.send({ delayMs: 10 * DAY + 1 });
+  test('a trim loses nothing that waits, nor what a retained delivery points at: its age counts from the delivery', async () => {
+    const timers = new FilledLog();
+    timers.send({ delayMs: 10 * DAY + 1 }, { idLow: 7 });
     const position = timers.broker.replica.positions.at(-1) as number;
-    for (let day = 0; day < 10; day++) await fill(2);
-    expect(start()).toBeLessThanOrEqual(position);
+    await timers.fill(10);
+    expect(timers.start).toBeGreaterThan(position);
     expect(timers.delivered()).toBe(0);
     await timers.pass(1);
     expect(timers.delivered()).toBe(1);
     const referencePosition = timers.broker.replica.positions.at(-1) as number;
     // The message stays readable as long as its delivery is retained.
-    for (let day = 0; day < 2; day++) await fill(2);
-    expect(start()).toBeLessThanOrEqual(position);
-    expect(timers.pulled()[0]?.position).toBe(position + 64);
-    for (let day = 0; day < 4; day++) await fill(2);
-    expect(start()).toBeGreaterThan(referencePosition);
+    await timers.fill(2);
+    expect(timers.pulled()[0]?.position).toBeGreaterThan(timers.start);
+    expect(await timers.bodies()).toEqual([7]);
+    await timers.fill(4);
+    expect(timers.start).toBeGreaterThan(referencePosition);
+    expect(timers.pulled()).toEqual([]);
   });
 
   test('references are counted by segment and end with the delivery', async () => {

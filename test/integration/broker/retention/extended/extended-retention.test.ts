@@ -6,7 +6,7 @@ import type { PullResponse } from '../../../../../src/protocol/operations/pull.t
 import { Op, type ResponseBody } from '../../../../../src/protocol/operations.ts';
 import { EntryType } from '../../../../../src/replica/types.ts';
 import { makeBatch } from '../../../../tools/support/fake-broker.ts';
-import { DAY, FilledLog, HOUR, idOf, SEGMENT } from '../../../../unit/broker/filled-log.ts';
+import { DAY, FilledLog, HOUR, idOf, ManualDisk, SEGMENT } from '../../../../unit/broker/filled-log.ts';
 
 /** A leader whose log keeps 72 hours, and T longer. */
 class ExtendedLog extends FilledLog {
@@ -236,14 +236,23 @@ describe('a topic’s extended retention', () => {
     log.expectTheSameElsewhere();
   });
 
-  test('on a full disk nothing is retained that could go', async () => {
-    const log = new ExtendedLog();
+  test('a full disk gives up what is retained only when it has no room for the copies', async () => {
+    const disk = new ManualDisk();
+    const log = new ExtendedLog(disk);
     log.retainFor(50);
     for (let day = 1; day <= 4; day++) log.store(day);
-    await log.fill(8);
-    expect(log.queue().minOffset).toBe(0);
-    log.broker.replica.full = true;
     await log.fill(14);
+    const copiedBefore = log.broker.replica.endPosition();
+    disk.freeBytes = SEGMENT - 1;
+    await log.pass(5 * DAY, DAY / 4);
+    expect(log.start).toBeGreaterThan(copiedBefore - SEGMENT);
+    expect(log.queue().minOffset).toBe(0);
+
+    disk.freeBytes = disk.totalBytes;
+    await log.pass(10_000);
+    await log.fill(2);
+    disk.freeBytes = 500;
+    await log.pass(5 * DAY, DAY / 4);
     expect(log.queue().minOffset).toBe(4);
     expect(log.start).toBeGreaterThan(20 * SEGMENT);
     log.expectTheSameElsewhere();

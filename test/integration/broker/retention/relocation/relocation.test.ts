@@ -18,7 +18,7 @@ import { EntryType } from '../../../../../src/replica/types.ts';
 import { BrokerHarness, makeBatch } from '../../../../tools/support/fake-broker.ts';
 import { packedForm } from '../../../../tools/support/packed-form.ts';
 import type { Delay } from '../../../../unit/broker/delay/timer-harness.ts';
-import { DAY, FilledLog, HOUR, idOf, SEGMENT } from '../../../../unit/broker/filled-log.ts';
+import { DAY, FilledLog, HOUR, idOf, ManualDisk, SEGMENT } from '../../../../unit/broker/filled-log.ts';
 
 /** @returns a check that fails when the minimum offset of a queue is lower than at the previous check */
 function watchBegins({ broker }: FilledLog): () => void {
@@ -227,24 +227,27 @@ describe('what is still needed is relocated to the log’s head', () => {
   });
 
   test('minimum offsets never go back: what a full disk took stays gone when retention becomes longer', async () => {
-    const timers = new FilledLog();
+    const disk = new ManualDisk();
+    const timers = new FilledLog(disk);
     const expectNoneWentBack = watchBegins(timers);
     const { replica } = timers.broker;
     timers.send({ delayMs: 30 * DAY });
     for (let i = 0; i < 12; i++) {
       timers.broker.sent(timers.session, 'U', 0, makeBatch({ bodyBytes: 8_000, idLow: 100 + i }));
+      if (i === 3) timers.send({ delayMs: 30 * DAY }, { bodyBytes: 3_000 });
       replica.passTime(DAY / 4);
     }
     replica.passTime(2 * DAY);
-    // One segment goes, and with it all that is older than the retention.
-    replica.full = true;
+    // There is room only for the first copy. So one segment goes, and with it all that is older than the retention.
+    disk.freeBytes = 2_000;
     timers.broker.clock.advance(10_000);
     for (let turn = 0; turn < 20 && timers.start === 0; turn++) await timers.settle();
     expect(timers.start).toBe(SEGMENT);
+    expect(timers.broker.machine.topics.named('U')?.queues[0]?.minOffset).toBeGreaterThan(4);
     expectNoneWentBack();
-    replica.full = false;
+    disk.freeBytes = disk.totalBytes;
     timers.command({ type: 'setSetting', name: 'retentionMs', value: 4 * DAY });
-    await timers.pass(10_000);
+    await timers.pass(10_000, 1_000);
     expect(timers.start).toBeGreaterThan(SEGMENT);
     expectNoneWentBack();
     timers.expectTheSameElsewhere();
@@ -456,7 +459,7 @@ describe('what is still needed is relocated to the log’s head', () => {
       const { type, body } = replica.entry(replica.positions.length);
       if (type !== EntryType.command || replica.allApplied()) return false;
       const command = decodeCommand(body);
-      return command.type === 'cutCarried' && command.position > last;
+      return command.type === 'trim' && command.position > last;
     };
     while (!isCut()) {
       for (let i = 0; i < 2; i++)
@@ -518,40 +521,48 @@ describe('what is still needed is relocated to the log’s head', () => {
   });
 
   test('a trim that was refused because most of it waits is asked for again on a full disk', async () => {
-    const timers = new FilledLog();
+    const disk = new ManualDisk();
+    const timers = new FilledLog(disk);
     for (let i = 0; i < 2; i++)
       timers.broker.sent(timers.session, 'U', 0, makeBatch({ bodyBytes: 8_000, idLow: 700 + i }));
     for (let low = 0; low < 24; low++) timers.send({ delayMs: 30 * DAY }, { idLow: low, bodyBytes: 5_900 });
     await timers.pass(4 * DAY, DAY);
     expect([timers.start, timers.broker.broker.gauges.relocatedBytes]).toEqual([0, 0]);
-    timers.broker.replica.full = true;
+    disk.freeBytes = SEGMENT - 1;
     await timers.pass(60_000, 10_000);
     expect(timers.start).toBeGreaterThan(0);
   });
 
   test('on a full disk one segment goes after the other, and nothing is copied that would take more than the reserve has', async () => {
-    const timers = new FilledLog();
+    const disk = new ManualDisk();
+    const timers = new FilledLog(disk);
     for (let low = 0; low < 2; low++) timers.send({ delayMs: 30 * DAY }, { idLow: low, bodyBytes: 5_000 });
     timers.send({ delayMs: 30 * DAY }, { idLow: 9, bodyBytes: 100 }, 1);
-    timers.broker.replica.full = true;
     for (let i = 0; i < 20; i++)
       timers.broker.sent(timers.session, 'U', 0, makeBatch({ bodyBytes: 8_000, idLow: 700 + i }));
+    disk.freeBytes = 4_000;
     await timers.pass(6 * DAY, DAY);
     expect([timers.start, timers.broker.broker.gauges.relocatedBytes]).toEqual([0, 0]);
     timers.command({ type: 'topicDelete', name: 'T' });
-    timers.broker.replica.full = false;
+    disk.freeBytes = disk.totalBytes;
     await timers.pass(60_000, 10_000);
     expect(timers.start).toBeGreaterThan(8 * SEGMENT);
-    timers.send({ delayMs: 30 * DAY }, { idLow: 10, bodyBytes: 100 }, 0, 'U');
-    timers.broker.replica.full = true;
-    for (let i = 0; i < 20; i++)
-      timers.broker.sent(timers.session, 'U', 0, makeBatch({ bodyBytes: 8_000, idLow: 800 + i }));
+
+    // The disk has room for the copies of one segment, but not for those of two.
+    for (let i = 0; i < 8; i++) {
+      timers.send({ delayMs: 30 * DAY }, { idLow: 10 + i, bodyBytes: 3_000 }, 0, 'U');
+      timers.broker.sent(timers.session, 'U', 0, makeBatch({ bodyBytes: 11_000, idLow: 800 + i }));
+    }
+    const end = timers.broker.replica.endPosition();
+    disk.freeBytes = 6_000;
+    timers.broker.replica.passTime(4 * DAY);
     const ahead: number[] = [];
-    for (let day = 0; day < 8; day++) {
+    for (let second = 0; second < 60; second++) {
       const before = timers.broker.machine.segments.starts.map(({ position }) => position);
-      await timers.pass(DAY);
+      await timers.pass(1_000);
       ahead.push(before.indexOf(timers.start));
     }
+    expect(timers.start).toBeGreaterThan(end - 2 * SEGMENT);
     // −1: the log was not trimmed; 0: it was trimmed at the next segment.
     expect(new Set(ahead)).toEqual(new Set([-1, 0]));
   });
