@@ -143,7 +143,8 @@ test("a sender registers its queue's own group, and no other", async () => {
 test.each([
   ['Pub', 'Get', false],
   ['Sub', 'Get', true],
-  ['Pub', 'Sub', true],
+  ['Pub', 'Sub', false],
+  ['Sub', 'Sub', true],
 ])(
   "with %s on the topic and %s on the group, a user sees a dead letter's error: %s",
   async (onTopic, onGroup, isShown) => {
@@ -166,7 +167,7 @@ test.each([
     expect([json.state, text.includes('private')]).toEqual(['deadLetter', isShown]);
     await using own = new LedgerClient({ endpoints: broker.endpoint, credentials: { user: name, password: 'secret' } });
     const { body } = await (own.core as ClientCore).askLeader('a', Op.deadLetterMarks, { group: name, from: 0, to: 1 });
-    expect(body.reasons !== undefined).toBe(onGroup === 'Sub');
+    expect(JSON.stringify(body).includes('private')).toBe(onGroup === 'Sub' && onTopic === 'Sub');
   },
   60_000,
 );
