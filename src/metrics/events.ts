@@ -170,9 +170,7 @@ export const EVENTS = {
   'pop: messages given up': 'warn',
 
   // Requests of operators. If one was refused, the field `error` says why.
-  'topic create': 'info',
   'topic put': 'info',
-  'topic update': 'info',
   'topic delete': 'info',
   'offset reset': 'info',
   'dead letter replay': 'info',
