@@ -134,7 +134,7 @@ describe('the pace of a compression', () => {
 
   test('it makes no pauses on a crowded disk, or while a repair waits', async () => {
     const none = { frames: 0, freeing: 0 };
-    expect(await pausesAt(0, ({ log }) => log.compressor.noteSpace(true))).toEqual(none);
+    expect(await pausesAt(0, ({ log }) => log.compressor.noteSpace(true, 0))).toEqual(none);
     expect(await pausesAt(0, ({ log }) => log.compressor.settled())).toEqual(none);
   });
 
@@ -142,6 +142,23 @@ describe('the pace of a compression', () => {
     const { frames } = await pausesAt(0, (opened) => grow(opened, 1.4), true);
     expect(frames).toBeLessThan(0.9 * FRAMES);
   });
+});
+
+test('a compression that found no room goes on as soon as there is room', async () => {
+  const world = newDisk();
+  const { log } = await filled(world);
+  world.disk.fault = ({ operation, path }) => (path.endsWith('.tmp') && operation !== 'remove' ? 'ENOSPC' : null);
+  log.compressBefore(log.lastIndex);
+  await pass(world, 100);
+  world.disk.fault = () => null;
+
+  log.compressor.noteSpace(true, SEGMENT_BYTES / 2);
+  await pass(world, 300);
+  expect(await formsOf(world)).toEqual(['']);
+
+  log.compressor.noteSpace(true, 2 * SEGMENT_BYTES);
+  await pass(world, 300);
+  expect(await formsOf(world)).toEqual(['.zst']);
 });
 
 test('a segment with little padding stays raw', async () => {
