@@ -92,12 +92,16 @@ describe.each([
 describe('bodies', () => {
   test.each([
     ['a Date', z.date(), new Date(0)],
-    ['Infinity', z.custom((value) => value === Number.POSITIVE_INFINITY), Number.POSITIVE_INFINITY],
     ['a hole in a list', z.array(z.string().optional()), [undefined]],
   ])('%s is checked as it is after JSON', async (_name, schema, value) => {
     expect(await setUp().sent({ topic: defineTopic('t', schema), body: value })).toMatchObject({
       code: 'INVALID_BODY',
     });
+  });
+
+  test('Infinity is refused although the schema allows it', async () => {
+    const topic = defineTopic('t', z.any());
+    expect(await setUp().sent({ topic, body: Number.POSITIVE_INFINITY })).toMatchObject({ code: 'BAD_REQUEST' });
   });
 
   test.each([
