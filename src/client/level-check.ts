@@ -2,7 +2,7 @@
  * This client needs feature level 13, and has no fallbacks for lower levels. A broker group below it would ignore parts
  * of requests, so the client checks the level before it sends them.
  *
- * Brokers from 0.8.0 on serve nobody below that level, and say so in their hello. The hello of 0.7.0 has no level, and
+ * Brokers from 0.8.0 on never serve below that level, and say so in their hello. The hello of 0.7.0 has no level, and
  * equals that of 0.6.0. But their leaders answer `topicList` with `fences` from level 13 on, which needs no
  * permission.
  */

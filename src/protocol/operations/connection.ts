@@ -68,7 +68,7 @@ export const hello = operation(2, {
     /** Always true. Clients of 0.7.0 need them to use `series` in pulls, and `routeVersion` in sends. */
     series: optional(bool),
     routeVersions: optional(bool),
-    /** The broker serves nobody below feature level 13. Missing: the client checks that (client/level-check.ts). */
+    /** The broker never serves below feature level 13. Without this field, the client checks the level itself. */
     enforcesLevel: optional(bool),
     /**
      * The broker's part of the login. Missing although the client sent `auth`: the broker is of a release without
