@@ -90,7 +90,7 @@ describe.each([
 });
 
 describe('bodies', () => {
-  test.each([
+  test.each<[string, z.ZodType, unknown]>([
     ['a Date', z.date(), new Date(0)],
     ['a hole in a list', z.array(z.string().optional()), [undefined]],
   ])('%s is checked as it is after JSON', async (_name, schema, value) => {
