@@ -1,7 +1,7 @@
 /**
  * The kinds of messages that a broker group keeps beyond the time of its log. Retention copies each kind before it
  * deletes a segment (src/broker/retention/relocation/relocation.ts), and the removal of a group looks for each
- * (src/client/admin/group-remains.ts). Both have a table by this type, so neither compiles until it handles a further
+ * (src/client/admin/topics/group-remains.ts). Both have a table by this type, so neither compiles until it handles a further
  * kind. Retention copies in this order.
  */
 export const KEPT_KINDS = [

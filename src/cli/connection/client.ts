@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { assertApplied } from '../../client/admin/topic-admin.ts';
+import { assertApplied } from '../../client/admin/topics/topic-admin.ts';
 import type { LedgerClient } from '../../client/ledger-client.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { Perm } from '../../protocol/perm.ts';

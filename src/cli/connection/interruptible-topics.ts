@@ -1,5 +1,5 @@
 import type { GroupPort } from '../../client/admin/every-group.ts';
-import { type TopicAdmin, topicsOf } from '../../client/admin/topic-admin.ts';
+import { type TopicAdmin, topicsOf } from '../../client/admin/topics/topic-admin.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { Op, type RequestOp } from '../../protocol/operations.ts';
 import { CommandError, type Context, Exit } from '../context.ts';

@@ -1,4 +1,4 @@
-import { newestRecord } from '../../client/admin/topic-plan.ts';
+import { newestRecord } from '../../client/admin/topics/topic-plan.ts';
 import { isRetried } from '../../client/client-core.ts';
 import { configuredQueues } from '../../client/producing/selector.ts';
 import { type ErrorCode, errorCodeOf, LedgerError } from '../../protocol/errors.ts';

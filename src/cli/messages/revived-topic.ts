@@ -1,6 +1,6 @@
 import { queueKey, type TopicState } from '../../broker/topics/state/topics.ts';
-import { assertApplied } from '../../client/admin/topic-admin.ts';
-import { planCreate } from '../../client/admin/topic-plan.ts';
+import { assertApplied } from '../../client/admin/topics/topic-admin.ts';
+import { planCreate } from '../../client/admin/topics/topic-plan.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { checkNewTopicName } from '../../protocol/names.ts';
 import type { TopicShare } from '../../protocol/operations/routes.ts';

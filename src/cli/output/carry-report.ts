@@ -1,5 +1,5 @@
 import { counted } from '../../base/counted.ts';
-import type { Carried, CarryListener } from '../../client/admin/queue-carrier.ts';
+import type { Carried, CarryListener } from '../../client/admin/topics/queue-carrier.ts';
 import type { Context } from '../context.ts';
 import { note, Progress } from './output.ts';
 

@@ -1,4 +1,4 @@
-import { type TopicOutcome, unfencedText } from '../../client/admin/topic-records.ts';
+import { type TopicOutcome, unfencedText } from '../../client/admin/topics/topic-records.ts';
 import { type Context, exitOf } from '../context.ts';
 import { listText } from './list-text.ts';
 import { note } from './output.ts';

@@ -1,5 +1,5 @@
 import { SCHEDULE, SCHEDULED_MESSAGE } from '../../client/admin/schedule-definition.ts';
-import { DEFAULT_TOPIC_QUEUES } from '../../client/admin/topic-plan.ts';
+import { DEFAULT_TOPIC_QUEUES } from '../../client/admin/topics/topic-plan.ts';
 import { JOB_QUEUE_OPTIONS, WORK_DEFAULTS } from '../../client/jobs/job-options.ts';
 import { CREATE_OPTIONS } from '../../client/jobs/queue-creation.ts';
 import { CLIENT_OPTIONS } from '../../client/options/client-fields.ts';

@@ -1,5 +1,5 @@
 import { type GroupPort, groupsOf } from '../../../src/client/admin/every-group.ts';
-import { type TopicAdmin, topicsOf } from '../../../src/client/admin/topic-admin.ts';
+import { type TopicAdmin, topicsOf } from '../../../src/client/admin/topics/topic-admin.ts';
 import { openCore } from '../../../src/client/open-core.ts';
 import { LedgerError } from '../../../src/index.ts';
 import type { Io } from '../../../src/io/io.ts';

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { expect } from 'vitest';
 import { groupsOf } from '../../../src/client/admin/every-group.ts';
-import { TopicAdmin, topicPortOf } from '../../../src/client/admin/topic-admin.ts';
+import { TopicAdmin, topicPortOf } from '../../../src/client/admin/topics/topic-admin.ts';
 import type { ClientCore } from '../../../src/client/client-core.ts';
 import {
   type LedgerClient,

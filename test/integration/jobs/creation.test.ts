@@ -1,8 +1,8 @@
 /** create(), with three broker groups that create no topic on first use. */
 import { describe, expect, test } from 'vitest';
 import { z } from 'zod';
-import { topicsOf } from '../../../src/client/admin/topic-admin.ts';
-import { homeOf } from '../../../src/client/admin/topic-home.ts';
+import { topicsOf } from '../../../src/client/admin/topics/topic-admin.ts';
+import { homeOf } from '../../../src/client/admin/topics/topic-home.ts';
 import { openCore } from '../../../src/client/open-core.ts';
 import { defineJobs, defineTopic, type LedgerClient, type LedgerError } from '../../../src/index.ts';
 import { SocketlessHttp } from '../../tools/support/http-jobs.ts';

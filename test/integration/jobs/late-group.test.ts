@@ -1,9 +1,9 @@
 import { describe, expect, test, vi } from 'vitest';
 import { groupsOf } from '../../../src/client/admin/every-group.ts';
-import { isApplied, removeLostGroup } from '../../../src/client/admin/lost-group.ts';
-import { assertApplied, topicPortOf, topicsOf } from '../../../src/client/admin/topic-admin.ts';
-import { mergeTopics } from '../../../src/client/admin/topic-merge.ts';
-import { DEFAULT_TOPIC, type NewTopic, planCreate } from '../../../src/client/admin/topic-plan.ts';
+import { isApplied, removeLostGroup } from '../../../src/client/admin/topics/lost-group.ts';
+import { assertApplied, topicPortOf, topicsOf } from '../../../src/client/admin/topics/topic-admin.ts';
+import { mergeTopics } from '../../../src/client/admin/topics/topic-merge.ts';
+import { DEFAULT_TOPIC, type NewTopic, planCreate } from '../../../src/client/admin/topics/topic-plan.ts';
 import { LedgerClient } from '../../../src/client/ledger-client.ts';
 import { openCore } from '../../../src/client/open-core.ts';
 import { messagesIn } from '../../../src/protocol/operations/topics.ts';

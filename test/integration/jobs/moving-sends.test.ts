@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import { topicsOf } from '../../../src/client/admin/topic-admin.ts';
-import { type DescribedTopic, planDrain, planUpdate } from '../../../src/client/admin/topic-plan.ts';
+import { topicsOf } from '../../../src/client/admin/topics/topic-admin.ts';
+import { type DescribedTopic, planDrain, planUpdate } from '../../../src/client/admin/topics/topic-plan.ts';
 import { openCore } from '../../../src/client/open-core.ts';
 import type { ProducerOptions } from '../../../src/client/options.ts';
 import type { Producer } from '../../../src/client/producing/producer.ts';

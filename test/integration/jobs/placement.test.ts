@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { homeOf } from '../../../src/client/admin/topic-home.ts';
+import { homeOf } from '../../../src/client/admin/topics/topic-home.ts';
 import type { LedgerClient } from '../../../src/index.ts';
 import { type Cluster, simulate } from './cluster.ts';
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { type GroupPort, groupsOf } from '../../../src/client/admin/every-group.ts';
-import { assertApplied, topicsOf } from '../../../src/client/admin/topic-admin.ts';
+import { assertApplied, topicsOf } from '../../../src/client/admin/topics/topic-admin.ts';
 import { openCore } from '../../../src/client/open-core.ts';
 import { firstOffset, withShift } from '../../sim/shift.ts';
 import { simulate } from './cluster.ts';

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { expect, test } from 'vitest';
 import { type GroupPort, groupsOf } from '../../../src/client/admin/every-group.ts';
-import { topicsOf } from '../../../src/client/admin/topic-admin.ts';
+import { topicsOf } from '../../../src/client/admin/topics/topic-admin.ts';
 import { openCore } from '../../../src/client/open-core.ts';
 import { answerPage } from '../../../src/dashboard/answers/dispatch.ts';
 import { clusterOf } from '../../../src/dashboard/cluster.ts';

@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from 'vitest';
-import { newestRecord } from '../../../src/client/admin/topic-plan.ts';
+import { newestRecord } from '../../../src/client/admin/topics/topic-plan.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { SecureBroker } from './secure-broker.ts';
 

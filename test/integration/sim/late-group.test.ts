@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { assertApplied, topicsOf } from '../../../src/client/admin/topic-admin.ts';
-import { DEFAULT_TOPIC } from '../../../src/client/admin/topic-plan.ts';
+import { assertApplied, topicsOf } from '../../../src/client/admin/topics/topic-admin.ts';
+import { DEFAULT_TOPIC } from '../../../src/client/admin/topics/topic-plan.ts';
 import { LedgerClient } from '../../../src/client/ledger-client.ts';
 import { openCore } from '../../../src/client/open-core.ts';
 import type { Io } from '../../../src/io/io.ts';

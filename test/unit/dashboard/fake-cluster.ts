@@ -1,7 +1,7 @@
 import type { DeadLetter } from '../../../src/client/admin/dead-letter.ts';
 import type { DeadLetters } from '../../../src/client/admin/dead-letters.ts';
 import type { ReplicaView } from '../../../src/client/admin/replicas.ts';
-import { assertApplied, topicsOf } from '../../../src/client/admin/topic-admin.ts';
+import { assertApplied, topicsOf } from '../../../src/client/admin/topics/topic-admin.ts';
 import type { ClientCore } from '../../../src/client/client-core.ts';
 import type { ReceivedMessage } from '../../../src/client/message.ts';
 import type { Cluster } from '../../../src/dashboard/cluster.ts';

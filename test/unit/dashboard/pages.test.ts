@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, test } from 'vitest';
-import { DEFAULT_TOPIC, planCreate } from '../../../src/client/admin/topic-plan.ts';
+import { DEFAULT_TOPIC, planCreate } from '../../../src/client/admin/topics/topic-plan.ts';
 import { answerPage } from '../../../src/dashboard/answers/dispatch.ts';
 import { sendsOf } from '../../../src/dashboard/answers/overview.ts';
 import type { BrokersPage } from '../../../src/dashboard/api/brokers.ts';

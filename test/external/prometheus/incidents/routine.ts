@@ -1,7 +1,7 @@
 /* What a team does to a healthy cluster in a day. The hours in which nothing happens are left out. */
 
 import assert from 'node:assert/strict';
-import { assertApplied, topicsOf } from '../../../../src/client/admin/topic-admin.ts';
+import { assertApplied, topicsOf } from '../../../../src/client/admin/topics/topic-admin.ts';
 import type { LedgerClient } from '../../../../src/client/ledger-client.ts';
 import type { BrokerConfig } from '../../../../src/config.ts';
 import { SCRAPE_MS } from './recording.ts';

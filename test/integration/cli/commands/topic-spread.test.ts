@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { AdminSession } from '../../../../src/cli/connection/admin-session.ts';
-import { closedIn, planUpdate } from '../../../../src/client/admin/topic-plan.ts';
+import { closedIn, planUpdate } from '../../../../src/client/admin/topics/topic-plan.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { cli } from '../../../unit/cli/run.ts';
 import { TestCluster } from '../../e2e/test-cluster.ts';

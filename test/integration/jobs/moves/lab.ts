@@ -1,7 +1,7 @@
 import { type GroupPort, groupsOf } from '../../../../src/client/admin/every-group.ts';
-import type { Carried } from '../../../../src/client/admin/queue-carrier.ts';
-import { topicPortOf, topicsOf } from '../../../../src/client/admin/topic-admin.ts';
-import { newestRecord } from '../../../../src/client/admin/topic-plan.ts';
+import type { Carried } from '../../../../src/client/admin/topics/queue-carrier.ts';
+import { topicPortOf, topicsOf } from '../../../../src/client/admin/topics/topic-admin.ts';
+import { newestRecord } from '../../../../src/client/admin/topics/topic-plan.ts';
 import { openCore } from '../../../../src/client/open-core.ts';
 import { LedgerError } from '../../../../src/protocol/errors.ts';
 import { openPlaces } from '../../../../src/protocol/open-places.ts';

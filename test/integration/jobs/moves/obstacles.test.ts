@@ -2,8 +2,8 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
 import { DiskGuard, NO_PRESSURE } from '../../../../src/broker/retention/disk-guard.ts';
 import type { GroupPort } from '../../../../src/client/admin/every-group.ts';
-import { removeLostGroup } from '../../../../src/client/admin/lost-group.ts';
-import { TopicAdmin } from '../../../../src/client/admin/topic-admin.ts';
+import { removeLostGroup } from '../../../../src/client/admin/topics/lost-group.ts';
+import { TopicAdmin } from '../../../../src/client/admin/topics/topic-admin.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { DAY_MS, inLab, type Lab, range, unique } from './lab.ts';
 

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import type { GroupPort } from '../../../../src/client/admin/every-group.ts';
-import type { Carried } from '../../../../src/client/admin/queue-carrier.ts';
-import { TopicAdmin } from '../../../../src/client/admin/topic-admin.ts';
+import type { Carried } from '../../../../src/client/admin/topics/queue-carrier.ts';
+import { TopicAdmin } from '../../../../src/client/admin/topics/topic-admin.ts';
 import { NonRetryableError } from '../../../../src/index.ts';
 import { type ErrorCode, LedgerError } from '../../../../src/protocol/errors.ts';
 import { Op, type RequestOp } from '../../../../src/protocol/operations.ts';

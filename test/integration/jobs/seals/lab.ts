@@ -1,7 +1,7 @@
 import { type GroupPort, groupsOf } from '../../../../src/client/admin/every-group.ts';
-import { topicsOf } from '../../../../src/client/admin/topic-admin.ts';
-import { closedIn, newestRecord, planUpdate } from '../../../../src/client/admin/topic-plan.ts';
-import { TopicSpread } from '../../../../src/client/admin/topic-spread.ts';
+import { topicsOf } from '../../../../src/client/admin/topics/topic-admin.ts';
+import { closedIn, newestRecord, planUpdate } from '../../../../src/client/admin/topics/topic-plan.ts';
+import { TopicSpread } from '../../../../src/client/admin/topics/topic-spread.ts';
 import type { ReceivedMessage } from '../../../../src/client/message.ts';
 import { openCore } from '../../../../src/client/open-core.ts';
 import { withHandover } from '../../../../src/dashboard/diagnosis/handover-cause.ts';

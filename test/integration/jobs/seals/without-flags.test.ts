@@ -1,7 +1,7 @@
 /** Changes that move keys without `--keep-order`. */
 import { describe, expect, test } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import { assertApplied } from '../../../../src/client/admin/topic-admin.ts';
+import { assertApplied } from '../../../../src/client/admin/topics/topic-admin.ts';
 import { SEAL_MS } from '../../../../src/protocol/operations/seals.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { seedsOr } from '../../../tools/seeds/chosen.ts';

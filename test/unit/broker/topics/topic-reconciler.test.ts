@@ -1,11 +1,11 @@
 import { describe, expect, test } from 'vitest';
 import type { Leadership } from '../../../../src/broker/context.ts';
 import { heardOf } from '../../../../src/broker/topics/topic-reconciler.ts';
-import { removeLostGroup } from '../../../../src/client/admin/lost-group.ts';
-import { TopicAdmin } from '../../../../src/client/admin/topic-admin.ts';
-import { homeOf } from '../../../../src/client/admin/topic-home.ts';
-import { planCreate } from '../../../../src/client/admin/topic-plan.ts';
-import type { TopicPort } from '../../../../src/client/admin/topic-records.ts';
+import { removeLostGroup } from '../../../../src/client/admin/topics/lost-group.ts';
+import { TopicAdmin } from '../../../../src/client/admin/topics/topic-admin.ts';
+import { homeOf } from '../../../../src/client/admin/topics/topic-home.ts';
+import { planCreate } from '../../../../src/client/admin/topics/topic-plan.ts';
+import type { TopicPort } from '../../../../src/client/admin/topics/topic-records.ts';
 import { LedgerError } from '../../../../src/protocol/errors.ts';
 import type { RouteResponse } from '../../../../src/protocol/operations/routes.ts';
 import { Op, type Responses } from '../../../../src/protocol/operations.ts';

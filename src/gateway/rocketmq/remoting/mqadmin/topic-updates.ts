@@ -1,5 +1,5 @@
-import { assertApplied, topicsOf } from '../../../../client/admin/topic-admin.ts';
-import { newestRecord } from '../../../../client/admin/topic-plan.ts';
+import { assertApplied, topicsOf } from '../../../../client/admin/topics/topic-admin.ts';
+import { newestRecord } from '../../../../client/admin/topics/topic-plan.ts';
 import { checkTopicName } from '../../../../protocol/names.ts';
 import { ReplicationMode } from '../../../../protocol/operations/send.ts';
 import type { TopicDescription } from '../../../../protocol/operations/topics.ts';

@@ -1,10 +1,10 @@
-import { LedgerError } from '../../protocol/errors.ts';
-import { topicNotFound } from '../../protocol/names.ts';
-import type { TopicShare } from '../../protocol/operations/routes.ts';
-import type { TopicDescription } from '../../protocol/operations/topics.ts';
-import type { RequestBody } from '../../protocol/operations.ts';
-import { Perm } from '../../protocol/perm.ts';
-import { prioritiesFault, prioritiesField } from '../../protocol/priorities.ts';
+import { LedgerError } from '../../../protocol/errors.ts';
+import { topicNotFound } from '../../../protocol/names.ts';
+import type { TopicShare } from '../../../protocol/operations/routes.ts';
+import type { TopicDescription } from '../../../protocol/operations/topics.ts';
+import type { RequestBody } from '../../../protocol/operations.ts';
+import { Perm } from '../../../protocol/perm.ts';
+import { prioritiesFault, prioritiesField } from '../../../protocol/priorities.ts';
 
 /** A description of a topic, and the broker group that gave it. */
 export type DescribedTopic = TopicDescription & { readonly describedBy: string };

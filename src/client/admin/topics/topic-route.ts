@@ -1,5 +1,5 @@
-import { Op } from '../../protocol/operations.ts';
-import type { ClientCore } from '../client-core.ts';
+import { Op } from '../../../protocol/operations.ts';
+import type { ClientCore } from '../../client-core.ts';
 
 /** Short, because the call that needs the route follows with its own timeout. */
 const ROUTE_MS = 1_000;

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
-import { TopicAdmin } from '../../../../src/client/admin/topic-admin.ts';
-import type { TopicPort } from '../../../../src/client/admin/topic-records.ts';
-import { Op, type RequestOp } from '../../../../src/protocol/operations.ts';
+import { TopicAdmin } from '../../../../../src/client/admin/topics/topic-admin.ts';
+import type { TopicPort } from '../../../../../src/client/admin/topics/topic-records.ts';
+import { Op, type RequestOp } from '../../../../../src/protocol/operations.ts';
 
 /** The leader of a broker group without topics, which reports these numbers of waiting messages. */
 function leader(waiting: {
