@@ -75,10 +75,10 @@ try {
 
   for (let round = 1; round <= rounds; round++) {
     await measure(null);
-    await measure(`topic update orders --queues ${4 + round} --keep-order`);
+    await measure(`topic update orders --queues ${4 + round}`);
     await measure('topic move mails --to b');
-    await measure('cluster drain b --keep-order');
-    await measure('cluster drain b --undo --keep-order');
+    await measure('cluster drain b');
+    await measure('cluster drain b --undo');
     await measure('topic move mails --to a');
   }
 } finally {

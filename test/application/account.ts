@@ -43,8 +43,6 @@ export interface Job {
 /** All jobs that the application has added, and what the journal says about them. */
 export class Account {
   readonly errors: (Entry & { readonly event: 'error' })[] = [];
-  /** The attempts of commands that may have moved keys without `--keep-order`. */
-  readonly hurriedChanges: { readonly beganMs: number; endedMs: number }[] = [];
   readonly #journal: Pick<Journal, 'newEntries'>;
   /** By queue and id. */
   readonly #jobs = new Map<string, Map<string, Job>>();

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { Account, type Job } from './account.ts';
 import { eachJobMeetsItsFate, noJobIsRepeated, onlyFailuresUseAttempts } from './audits.ts';
-import { fencingLosesNoWrite, withinDeadline } from './fencing.ts';
+import { fencingLosesNoWrite } from './fencing.ts';
 import type { Entry, Outcome } from './journal.ts';
 import { keysKeepTheirOrder, onlyUncommittedAreRepeated } from './streams/audits.ts';
 
@@ -72,10 +72,8 @@ describe('the audits of streams', () => {
   });
 });
 
-test('fencing may refuse a stale run, and the keys of a backlog that has outlasted the deadline', () => {
-  const audit = (...texts: string[]) =>
-    fencingLosesNoWrite(withinDeadline(jobsOf(...texts), [{ beganMs: 10, endedMs: 20 }]));
+test('fencing may refuse a stale run, but not all runs of a job', () => {
+  const audit = (...texts: string[]) => fencingLosesNoWrite(jobsOf(...texts));
   expect(() => audit('1 finished 0 9 1; 1 finished 2 3 2', '1 finished 4 5 2')).not.toThrow();
   expect(() => audit('1 finished 0 9000 2', '1 finished 9001 9002 1')).toThrow('refused');
-  expect(() => audit('1 finished 0 11000 2', '1 finished 11001 11002 1')).not.toThrow();
 });

@@ -10,9 +10,6 @@
  *
  * With priorities or fairness, the two can take turns (parts.ts). The borrower ends its turn by asking again with its
  * next ticket. A lender without due jobs grants that at once; any other first takes a turn of its own.
- *
- * After a drain without flags, the lender also ends the loan of a silent borrower. If the borrower is only
- * disconnected, both deliver meanwhile.
  */
 import { openPlaces } from '../../protocol/open-places.ts';
 import { type GroupControls, isUnbounded } from '../controls/state/group-controls.ts';

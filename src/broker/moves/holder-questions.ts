@@ -127,7 +127,7 @@ export class HolderQuestions {
         type: 'formerHomesAdd',
         topicId: topic.id,
         brokerNames: [peer],
-        isLenient: state.moves.lenient.has(topic.id),
+        isLenient: false,
       });
 
     const nowMs = replica.logTimeMs();

@@ -32,18 +32,12 @@ export class SealService implements Deadline, Lifecycle {
     this.#unversionedSenders = unversionedSenders;
   }
 
-  seal({
-    topic,
-    topicId: incarnation,
-    version,
-    purpose,
-    isLenient = false,
-  }: RequestBody<'topicSeal'>): Answer<'topicSeal'> {
+  seal({ topic, topicId: incarnation, version, purpose }: RequestBody<'topicSeal'>): Answer<'topicSeal'> {
     return change({
-      command: { type: 'topicSeal', name: topic, incarnation, version, purpose, isLenient },
+      command: { type: 'topicSeal', name: topic, incarnation, version, purpose, isLenient: false },
       logged: ['topic seal', { topic, version, purpose }],
       subject: { topic },
-      cause: (code) => this.#causeOf(code, topic),
+      cause: (code) => this.#causeOf(code, topic, version),
       response: async () => {
         const topicId = this.#idOf(topic);
         return { unversioned: [...this.#unversionedSenders(topicId), ...(await this.#awaitTransactions(topicId))] };
@@ -74,8 +68,13 @@ export class SealService implements Deadline, Lifecycle {
     return this.#context.state.topics.named(topic)?.id ?? 0;
   }
 
-  #causeOf(code: ErrorCode, topic: string): string | undefined {
-    if (code === 'TOPIC_CONFLICT') return `${topic} was changed meanwhile`;
+  #causeOf(code: ErrorCode, topic: string, version: number): string | undefined {
+    if (code === 'TOPIC_CONFLICT') {
+      const isSealed = this.#context.state.seals.sealing.get(this.#idOf(topic))?.[0] === version;
+      return isSealed
+        ? `another command is changing ${topic}, which takes up to ${SEAL_MS} ms`
+        : `${topic} was changed meanwhile`;
+    }
     if (code !== 'TOO_MANY') return undefined;
     const [group] = this.#context.state.seals.of(this.#idOf(topic))[0]?.waiting ?? [];
     const cause = `consumer group ${group} has messages from before the last ${StateLimits.maxSealsPerTopic} changes of ${topic}`;

@@ -1,4 +1,4 @@
-import { type TopicOutcome, unfencedText } from '../../client/admin/topics/topic-records.ts';
+import type { TopicOutcome } from '../../client/admin/topics/topic-records.ts';
 import { type Context, exitOf } from '../context.ts';
 import { listText } from './list-text.ts';
 import { note } from './output.ts';
@@ -32,10 +32,14 @@ export function reportGroups(context: Context, { record, groups, unversioned = [
   return groups.map(({ brokerName, error }) => ({ brokerName, error: error?.code ?? null }));
 }
 
-/** One line for each cause, because a drain changes all topics. */
+/** One line for each cause, because a removal changes all topics. */
 export function warnOfUnfenced(context: Context, outcomes: readonly TopicOutcome[]): void {
   for (const [cause, alike] of Map.groupBy(outcomes, ({ unfenced }) => unfenced)) {
-    if (cause !== undefined)
-      note(context, `warning: ${unfencedText(listText(alike.map(({ record }) => record.topic)), cause)}`);
+    if (cause === undefined) continue;
+    const topics = listText(alike.map(({ record }) => record.topic));
+    note(
+      context,
+      `warning: keys of ${topics} have moved, perhaps without a wait for older messages, because ${cause}. Their fencing tokens may have fallen: if you store them, reset them when the older messages are finished`,
+    );
   }
 }

@@ -13,16 +13,13 @@ export type SealPurpose = Value<typeof sealPurpose>;
 
 /**
  * The broker group refuses keyed batches until it has the topic's next record. TOPIC_CONFLICT: it has another one than
- * that named.
+ * that named, or is sealed for another purpose.
  */
 export const topicSeal = operation(216, {
   needs: { topic: 'Update' },
   answeredBy: 'leader',
   isCreation: true,
-  /**
-   * `isLenient`: consumer groups wait only briefly for their older messages; at feature level 12, only those with the
-   * setting `order: 'key'`.
-   */
+  /** `isLenient`: clients of 0.7.0 send it, and it is ignored. */
   request: map({ topic: name, topicId: u53, version: u53, purpose: sealPurpose, isLenient: optional(bool) }),
   response: map({
     /** Producers that a seal does not stop: their batches name no route, or their transactions stay open. */

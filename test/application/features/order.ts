@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
-import { type Account, type Job, mostAtOnce, runsOf } from '../account.ts';
+import { type Job, mostAtOnce, runsOf } from '../account.ts';
 import type { Feature } from '../feature.ts';
-import { fencingLosesNoWrite, withinDeadline } from '../fencing.ts';
+import { fencingLosesNoWrite } from '../fencing.ts';
 import type { Stage } from '../stage.ts';
 
 /** More failures than a job without order survives. */
@@ -9,8 +9,7 @@ const OUTAGE = 18;
 
 async function finishInOrder<Data extends object>(stage: Stage<Data>, jobs: readonly Job[]): Promise<void> {
   await stage.untilRun('finished', ...jobs);
-  const timely = withinDeadline(jobs, stage.application.account.hurriedChanges);
-  for (const ofKey of Map.groupBy(timely, ({ key }) => key).values()) {
+  for (const ofKey of Map.groupBy(jobs, ({ key }) => key).values()) {
     const places = runsOf(ofKey).map(({ job }) => ofKey.indexOf(job));
     assert.deepEqual(
       places,
@@ -19,8 +18,8 @@ async function finishInOrder<Data extends object>(stage: Stage<Data>, jobs: read
   }
 }
 
-function assertKeysRunAlone(jobs: readonly Job[], { hurriedChanges }: Account): void {
-  for (const [key, ofKey] of Map.groupBy(withinDeadline(jobs, hurriedChanges), ({ key }) => key))
+function assertKeysRunAlone(jobs: readonly Job[]): void {
+  for (const [key, ofKey] of Map.groupBy(jobs, ({ key }) => key))
     if (key !== undefined) assert.ok(mostAtOnce(ofKey) <= 1, `jobs of ${key} ran at the same time`);
 }
 
@@ -40,9 +39,9 @@ export const order: Feature<{ readonly failures: number }> = {
     if (data.failures === OUTAGE) context.retryDelayMs = 10;
     if (attempts < data.failures) throw new Error('the carrier is down');
   },
-  audit(jobs, account) {
-    fencingLosesNoWrite(withinDeadline(jobs, account.hurriedChanges).filter(({ tag }) => tag === order.name));
-    assertKeysRunAlone(jobs, account);
+  audit(jobs) {
+    fencingLosesNoWrite(jobs.filter(({ tag }) => tag === order.name));
+    assertKeysRunAlone(jobs);
   },
 };
 

@@ -4,7 +4,7 @@ import type { Prng } from '../../sim/prng.ts';
 import { type Job, runsOf } from '../account.ts';
 import type { Application } from '../application.ts';
 import { eachJobMeetsItsFate } from '../audits.ts';
-import { fencingLosesNoWrite, withinDeadline } from '../fencing.ts';
+import { fencingLosesNoWrite } from '../fencing.ts';
 import type { Workload } from '../workload.ts';
 import {
   keysKeepTheirOrder,
@@ -82,10 +82,9 @@ function events(application: Application, rewinds: readonly Rewind[], random: Pr
         // A broadcasting consumer has its offsets in its own memory.
         onlyUncommittedAreRepeated(copies, kind === 'broadcasting' ? [] : rewinds, batchWaitOf(kind));
 
-        const timely = withinDeadline(copies, account.hurriedChanges);
-        if (kind === 'ordered' || kind === 'loop') keysKeepTheirOrder(timely);
-        if (kind === 'atomicBatches') keysKeepTheirOrder(timely.map(withoutFailedRuns));
-        if (kind === 'ordered' || kind === 'atomicBatches') fencingLosesNoWrite(timely);
+        if (kind === 'ordered' || kind === 'loop') keysKeepTheirOrder(copies);
+        if (kind === 'atomicBatches') keysKeepTheirOrder(copies.map(withoutFailedRuns));
+        if (kind === 'ordered' || kind === 'atomicBatches') fencingLosesNoWrite(copies);
       }
     },
   };

@@ -175,16 +175,17 @@ test('2,000 topics of another group are remembered, and neither idleness nor its
     expect(await lastIndex()).toBe(before);
   }));
 
-test('a topic loses no message if one of its broker groups misses a spread, and then changes it alone', () =>
+test('a topic loses no message if one of its broker groups is down during a spread, and is then asked to change it alone', () =>
   simulate(1, GROUPS, async (cluster) => {
     await put(cluster, 'events', ['a', 'c'], 3);
     await restartOnly(cluster, 'a', 'b');
-    expect(isApplied(await topicsOf(coreOf(cluster)).update('events', { queues: 8 }, ['b']))).toBe(false);
+    await expect(topicsOf(coreOf(cluster)).update('events', { queues: 8 }, ['b'])).rejects.toThrow('broker group c');
     const producer = cluster.client().producer();
     for (let i = 0; i < 30; i++) await producer.send({ topic: 'events', body: 'x' });
 
     await restartOnly(cluster, 'c');
-    for (const queues of [20, 21]) await topicsOf(coreOf(cluster)).update('events', { queues });
+    for (const queues of [20, 21])
+      await expect(topicsOf(coreOf(cluster)).update('events', { queues })).rejects.toThrow('broker group a');
     await restartOnly(cluster, ...GROUPS);
     await cluster.sleep(20_000);
 
@@ -262,7 +263,7 @@ describe('a job queue that was created twice', () => {
   /** Twice, so that its version exceeds that of a merge. */
   async function updateOnlyIn(cluster: Cluster, brokerName: string) {
     await restartOnly(cluster, brokerName);
-    for (const queues of [20, 21]) await topicsOf(coreOf(cluster)).update('mails', { queues });
+    for (const perm of [4, 6]) await topicsOf(coreOf(cluster)).update('mails', { perm });
   }
 
   test('runs the jobs of both once after a merge, on a worker that is running', () =>

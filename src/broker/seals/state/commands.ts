@@ -11,6 +11,7 @@ export const SEAL_COMMANDS = {
     incarnation: number,
     version: number,
     purpose: field<SealPurpose>(),
+    /** True only in the logs of leaders before 0.8.0. */
     isLenient: flag,
   }),
   /**

@@ -305,17 +305,6 @@ test('a topic that has grown keeps its queues if the file gives no number', SLOW
   ]);
 });
 
-test('more queues for a job queue name the keys that move', SLOW, async () => {
-  const { broker, run } = await started();
-  await run('apply', { topics: [{ name: 'mails' }], jobQueues: [{ topic: 'mails' }] });
-  await broker.client.jobs('mails').add('hello', { orderingKey: 'ann' });
-  const grown = await run('apply', { topics: [{ name: 'mails', queues: 9 }] });
-  expect(grown).toMatchObject({
-    exit: 0,
-    stderr: expect.stringContaining('moves the keys of unfinished jobs in mails'),
-  });
-});
-
 test('the first check finds what the brokers would refuse after earlier changes of the file', SLOW, async () => {
   const { broker, run } = await started();
   await run('apply', { topics: [{ name: 'texts' }], jobQueues: [{ topic: 'texts' }] });

@@ -20,7 +20,7 @@ async function withDelayedJobs(length: number) {
   return { cluster, client };
 }
 
-test.each(['topic move q --to b', 'cluster drain a --keep-order', 'cluster remove a --force'])(
+test.each(['topic move q --to b', 'cluster drain a', 'cluster remove a --force'])(
   'a stop signal ends `%s` after the parcel in hand',
   async (line) => {
     const { cluster } = await withDelayedJobs(1_100);

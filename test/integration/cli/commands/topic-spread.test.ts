@@ -1,6 +1,3 @@
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { AdminSession } from '../../../../src/cli/connection/admin-session.ts';
 import { closedIn, planUpdate } from '../../../../src/client/admin/topics/topic-plan.ts';
@@ -34,11 +31,9 @@ test('a stopped group misses nothing in a further broker group, and cluster chec
   });
 });
 
-test('a job queue gets one broker group, and another one in a drain, which first names the queues whose keys move', async () => {
+test('a job queue gets one broker group, and another one in a drain', async () => {
   const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
   onTestFinished(() => cluster.stop());
-  const atTerminal = (answer: string, ...args: string[]) =>
-    cli(args, { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() }, answer, true);
   const client = cluster.client({ logger: false });
   const openGroups = async (topic: string) =>
     (await client.admin().topics([topic]))[0]?.placement.flatMap(({ brokerName, perm }) =>
@@ -46,32 +41,17 @@ test('a job queue gets one broker group, and another one in a drain, which first
     );
   await cluster.json('topic', 'create', 'mails', '--workers');
   await cluster.json('topic', 'create', 'wide', '--workers', '--spread');
-  for (const topic of ['unique', 'long']) await cluster.json('topic', 'create', topic, '--workers', '--spread');
   expect([await openGroups('mails'), await openGroups('wide')]).toEqual([['a'], ['a', 'b']]);
   const mails = client.jobs('mails');
   await mails.add('old', { orderingKey: 'ann' });
   await mails.limit({ concurrency: 4 });
   await mails.add('later', { delayMs: 3_600_000 });
   await mails.setSchedule('digest', { everyMs: 3_600_000, job: { body: 'x' } });
-  await client.jobs('unique').add('x', { dedupKey: 'k', dedupUntil: 'finished', delayMs: 3_600_000 });
-  await client.jobs('long').addMany(Array.from({ length: 2_200 }, () => ({ body: 'x' })));
-  await client.jobs('wide').add('no key');
+  await cluster.json('topic', 'update', 'mails', '--queues', '10');
 
-  expect(await atTerminal('', 'topic', 'update', 'unique', '--queues', '9')).toMatchObject({ exit: 0, stderr: '' });
-  expect(await atTerminal('', 'topic', 'update', 'mails', '--queues', '8')).toMatchObject({ exit: 0, stderr: '' });
-  const warned = { exit: 0, stderr: expect.stringContaining('moves the keys of unfinished jobs in mails\n') };
-  expect(await cluster.cli('topic', 'update', 'mails', '--queues', '9')).toMatchObject(warned);
-  expect(await atTerminal('', 'topic', 'update', 'mails', '--queues', '10', '--yes')).toMatchObject(warned);
-
-  const refused = await atTerminal('\n', 'cluster', 'drain', 'a');
-  expect(refused.exit).toBe(1);
-  expect(refused.stderr).toMatch(
-    /moves the keys of unfinished jobs in mails, unique\n.*may move .* in long;.*\n.*dedupKey can be stored again/,
-  );
-  expect(await openGroups('mails')).toEqual(['a']);
-  expect(await atTerminal('y\n', 'cluster', 'drain', 'a')).toMatchObject({
+  expect(await cluster.cli('cluster', 'drain', 'a')).toMatchObject({
     exit: 0,
-    stdout: 'drained a: 4 topics changed, 1 schedules moved\n',
+    stdout: 'drained a: 2 topics changed, 1 schedules moved\n',
   });
   expect([await openGroups('mails'), await openGroups('wide')]).toEqual([['b'], ['b']]);
   expect(await mails.add('next')).toMatchObject({ brokerName: 'b' });
@@ -80,9 +60,7 @@ test('a job queue gets one broker group, and another one in a drain, which first
   await expect.poll(() => ran.toSorted((a, b) => a.localeCompare(b))).toEqual(['next', 'old']);
 
   await mails.add('later', { delayMs: 3_600_000 });
-  expect((await cluster.cli('cluster', 'drain', 'a', '--undo', '--keep-order')).stderr).toBe(
-    'warning: a dedupKey that is taken in unique can be stored again in another broker group\nmoved 1 delayed job\n',
-  );
+  expect((await cluster.cli('cluster', 'drain', 'a', '--undo')).stderr).toBe('moved 2 delayed jobs\n');
   expect([await openGroups('mails'), await openGroups('wide')]).toEqual([['a'], ['a', 'b']]);
   expect(await cluster.json('topic', 'move', 'mails', '--to', 'b')).toMatchObject({
     moved: { schedules: 1, delayedJobs: 2 },
@@ -215,35 +193,6 @@ test('a drain and a removal warn of results, whose default retention is no defin
   expect(await cli(['cluster', 'remove', 'a'], env, 'n\n', true)).toMatchObject({ exit: 0, stderr });
 });
 
-test('more queues come with a warning, but no question, only for a stream whose backlog has ordering keys', async () => {
-  const cluster = await TestCluster.start({}, { groups: 1, replicas: 1 });
-  onTestFinished(() => cluster.stop());
-  const client = cluster.client({ logger: false });
-  const producer = client.producer();
-  const topic = 'orders';
-  await client.admin().createTopic(topic, { queues: 1 });
-  await producer.send({ topic, body: 'consumed', orderingKey: 'ann' });
-  const consumer = client.consumer({
-    topic,
-    group: 'billing',
-    ordered: true,
-    consumeFromWhere: 'first',
-    handler: () => {},
-  });
-  await consumer.start();
-  await expect.poll(async () => (await client.admin().backlog('billing')).lag, { timeout: 30_000 }).toBe(0);
-  await consumer.close();
-
-  await producer.send({ topic, body: 'without a key' });
-  expect(await cluster.cli('topic', 'update', topic, '--queues', '2')).toMatchObject({ exit: 0, stderr: '' });
-
-  await producer.send({ topic, body: 'waits', orderingKey: 'ann', queue: { topic, brokerName: 'a', queueId: 0 } });
-  const env = { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() };
-  const { exit, stderr } = await cli(['topic', 'update', topic, '--queues', '3'], env, 'n\n', true);
-  expect(exit).toBe(0);
-  expect(stderr).toMatch(/moves the keys of unconsumed messages in orders\n.*\n.*--keep-order/);
-});
-
 test('a repeat of definitions apply opens the queues that an interrupted one has left closed, but not drained ones', async () => {
   const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
   onTestFinished(() => cluster.stop());
@@ -267,54 +216,4 @@ test('a repeat of definitions apply opens the queues that an interrupted one has
   expect(await openAfterApply()).toEqual(['a', 'b']);
   await cluster.json('cluster', 'drain', 'b');
   expect(await openAfterApply()).toEqual(['a']);
-});
-
-test('a change of broker groups warns, without asking, of the deduplication keys that stay behind', async () => {
-  const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
-  onTestFinished(() => cluster.stop());
-  const warned = async (...args: string[]) => {
-    const { exit, stderr } = await cli(args, { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() }, 'n\n', true);
-    expect(exit).toBe(0);
-    return /dedupKey that is taken in (.*) can be stored again/.exec(stderr)?.[1];
-  };
-  const client = cluster.client({ logger: false });
-  for (const topic of ['events', 'plain']) await cluster.json('topic', 'create', topic, '--group', 'a');
-  await cluster.json('topic', 'create', 'mails', '--workers', '--group', 'a');
-  await client.producer().send({ topic: 'events', body: 'x', dedupKey: 'k' });
-  const mails = client.jobs('mails');
-  await mails.add('x', { dedupKey: 'k' });
-  const worker = await mails.work(() => {});
-  await mails.idle();
-  await worker.close();
-
-  expect.soft(await warned('topic', 'update', 'events', '--queues', '9')).toBeUndefined();
-  expect.soft(await warned('topic', 'update', 'plain', '--group', 'b', '--queues', '8')).toBeUndefined();
-  expect
-    .soft(await warned('topic', 'update', 'events', '--group', 'b', '--queues', '8', '--keep-order'))
-    .toBe('events');
-  expect.soft(await warned('cluster', 'drain', 'a', '--keep-order')).toBe('events');
-  expect.soft(await warned('cluster', 'drain', 'a', '--undo', '--keep-order')).toBeUndefined();
-  expect.soft(await warned('cluster', 'drain', 'a')).toBe('events, mails');
-  expect.soft(await warned('cluster', 'drain', 'a')).toBeUndefined();
-});
-
-test('a repeat of definitions apply that opens queues in another broker group warns of their keys, without asking', async () => {
-  const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
-  onTestFinished(() => cluster.stop());
-  await cluster.json('topic', 'create', 'mails', '--workers', '--group', 'a');
-  await cluster.client().jobs('mails').add('x', { dedupKey: 'k', orderingKey: 'ann' });
-  using session = await AdminSession.connect({ endpoints: cluster.local.endpoints });
-  const described = await session.topics().describe(['mails']);
-  await session.topics().put(closedIn(planUpdate('mails', described, { queues: 8 }, ['b']), ['b']), described);
-
-  const dir = mkdtempSync(join(tmpdir(), 'spread-'));
-  onTestFinished(() => rmSync(dir, { recursive: true }));
-  const file = join(dir, 'topics.json');
-  writeFileSync(file, JSON.stringify({ topics: [{ name: 'mails', queues: { a: 8, b: 8 } }] }));
-  expect(
-    await cli(['definitions', 'apply', file], { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() }, 'n\n', true),
-  ).toMatchObject({
-    exit: 0,
-    stderr: expect.stringContaining('dedupKey can be stored again'),
-  });
 });

@@ -9,12 +9,12 @@ test('an undo brings back the queues that the drain has moved, and no others', (
     await queue.setSchedule('daily', { everyMs: DAY_MS });
     await move('b', 'before');
 
-    await topics.drain('a', true);
+    await topics.drain('a');
     expect((await delayed())[0]).toBe(0);
     const [drainedTo = ''] = await homes();
     const chosen = (await homes('after')).includes('b') ? 'c' : 'b';
     await move(chosen, 'after');
-    await topics.open('a', true);
+    await topics.open('a');
     await topics.open(drainedTo);
 
     expect(await Promise.all(['q', 'spread', 'before', 'after'].map(homes))).toEqual([
@@ -27,7 +27,7 @@ test('an undo brings back the queues that the drain has moved, and no others', (
     expect(await queue.schedules()).toMatchObject([{ brokerName: 'a' }]);
   }));
 
-test('a removal takes the delayed jobs of a job queue along, and waits for those of a spread one unless they are cancelled', () =>
+test('a drain takes the delayed jobs of a job queue along, and a removal waits for those of a spread one unless they are cancelled', () =>
   inLab(async ({ queue, create, topics, delayed }) => {
     const spread = await create('spread');
     const staying = await spread.add('x', { delayMs: DAY_MS });
@@ -35,9 +35,8 @@ test('a removal takes the delayed jobs of a job queue along, and waits for those
     const job = await queue.add('x', { delayMs: DAY_MS, keepResult: true });
 
     await topics.drain('a');
-    expect(await delayed()).toEqual([2, 0, 0]);
+    expect((await delayed())[0]).toBe(1);
     await expect(topics.remove('a', false)).rejects.toThrow('delayed in spread');
-    expect(await delayed()).toEqual([2, 0, 0]);
     await spread.remove(staying);
     await topics.remove('a', false);
     expect(await queue.state(job)).toMatchObject({ state: 'delayed' });
@@ -50,18 +49,13 @@ test('a forced removal saves the delayed jobs of a job queue', () =>
     expect(await queue.state(job)).toMatchObject({ state: 'delayed' });
   }));
 
-test.each(['--keep-order', 'a later move', 'a later --keep-order'])(
-  'with %s, a drained job with a result keeps its key',
-  (how) =>
-    inLab(async ({ queue, topics, move, homes }) => {
-      const add = () => queue.add('x', { keepResult: true, ...unique('k') });
-      const job = await add();
-      await topics.drain('a', how === '--keep-order');
-      if (how === 'a later move') await move((await homes()).join());
-      if (how === 'a later --keep-order') await topics.drain('a', true);
-      expect(await add()).toMatchObject({ duplicateOf: job.msgId });
-    }),
-);
+test('a drained job with a result keeps its key', () =>
+  inLab(async ({ queue, topics }) => {
+    const add = () => queue.add('x', { keepResult: true, ...unique('k') });
+    const job = await add();
+    await topics.drain('a');
+    expect(await add()).toMatchObject({ duplicateOf: job.msgId });
+  }));
 
 test('a spread queue moves into one of its groups, and a delayed job joins the later ones of its key', () =>
   inLab(async ({ create, move, homes, topics, delayed }) => {
@@ -91,7 +85,7 @@ test('a removal names the consumer group and the topic whose retries wait', () =
 
 test.each([
   ['a forced removal', 'is vacated'],
-  ['a drain with --keep-order', 'is vacated'],
+  ['a drain', 'is vacated'],
   ['a forced removal', 'has jobs'],
 ])('after %s, adds with a key do not wait for a third group that is down and %s', (how, third) =>
   inLab(async ({ create, topics, sleep, kill, homes }) => {
@@ -106,7 +100,7 @@ test.each([
     kill('c');
     await sleep(5_000);
 
-    await (how === 'a forced removal' ? topics.remove('a', true) : topics.drain('a', true));
+    await (how === 'a forced removal' ? topics.remove('a', true) : topics.drain('a'));
     expect(await queue.add('new', unique('new'))).toMatchObject({ brokerName: 'b' });
   }),
 );

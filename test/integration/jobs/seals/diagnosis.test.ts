@@ -18,7 +18,7 @@ async function growUnderStream({ app, topics, sleep }: Lab, handler: Handle) {
   await app.consumer({ group, topic, ordered: true, handler, onError: () => {} }).start();
   await sleep(1_000);
   await send('old');
-  await topics.update(topic, { queues: 3 }, undefined, true);
+  await topics.update(topic, { queues: 3 });
   await send('new');
 }
 

@@ -24,12 +24,18 @@ function labOf(cluster: Cluster) {
     ask,
     any: <T>(list: readonly T[]) => list[cluster.options.io.random.u32() % list.length] as T,
     /** Commands that call `before` ahead of each seal and each record. */
-    interrupted(before: (step: number) => unknown) {
+    interrupted(before: (step: number, op: RequestOp) => unknown) {
       let step = 0;
       const askLeader: GroupPort['askLeader'] = async (brokerName, op, ...rest) => {
-        if (op === Op.topicSeal || op === Op.topicPut) await before(step++);
+        if (op === Op.topicSeal || op === Op.topicPut) await before(step++, op);
         return port.askLeader(brokerName, op, ...rest);
       };
+      return topicsOf(core, { ...port, askLeader });
+    },
+    /** Commands whose requests pass through `rewrite`. */
+    rewriting(rewrite: <Body extends object>(op: RequestOp, body: Body) => Body) {
+      const askLeader: GroupPort['askLeader'] = (brokerName, op, body, ...rest) =>
+        port.askLeader(brokerName, op, rewrite(op, body), ...rest);
       return topicsOf(core, { ...port, askLeader });
     },
     async move(topic: string, to: string) {
@@ -41,7 +47,7 @@ function labOf(cluster: Cluster) {
       const final = closedIn({ ...record, version: record.version + 1 }, others);
       await topics.put(closedIn(record, [to]), described);
       await (await TopicSpread.read(port, [final], others))[0]?.copyTo([to]);
-      await topics.putSealed(final, described, { purpose: 'move' });
+      await topics.putSealed(final, described, 'move');
     },
     async explain(group: string, brokerNames: readonly string[]) {
       const parts = brokerNames.map(async (brokerName) => ({

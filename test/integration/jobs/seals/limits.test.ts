@@ -54,7 +54,7 @@ test.each([{ concurrency: 1 }, { perKey: { concurrency: 1 } }])(
     }),
 );
 
-const grow = (lab: Lab) => lab.topics.update('calls', { queues: 5 }, undefined, true);
+const grow = (lab: Lab) => lab.topics.update('calls', { queues: 5 });
 
 test.each([
   ['', () => {}],
@@ -65,7 +65,7 @@ test.each([
     await add(1, 100, 2);
     await move(lab);
     await add(20);
-    await lab.topics.update('calls', { queues: 5 }, [(await add(1))[0]?.brokerName ?? ''], true);
+    await lab.topics.update('calls', { queues: 5 }, [(await add(1))[0]?.brokerName ?? '']);
     await add(20);
     await finish(42);
     expect(seen.most).toBe(1);
@@ -181,27 +181,6 @@ test.each([
   }),
 );
 
-test.each(['no change', 'growth with --keep-order'])(
-  'after %s, a spread queue goes on when its drained group fails with the limit',
-  (past) =>
-    inLab(11, async (lab) => {
-      const { jobs, seen, add, finish } = await open(lab, { concurrency: 2 }, ['a', 'b']);
-      if (past !== 'no change') await lab.topics.update('calls', { queues: 4 }, undefined, true);
-      await lab.sleep(20_000);
-      await jobs.addMany(
-        range(20).map((i) => ({ body: { ms: 1_000, failures: 0 }, delayMs: 5_000, orderingKey: `k${i}` })),
-      );
-      await lab.topics.drain('a');
-      await lab.until(() => [...seen.finished.values()].includes('a'));
-      lab.kill('a');
-      const added = await add(5);
-      await lab.until(() => added.every(({ msgId }) => seen.finished.has(msgId)), 30_000);
-
-      lab.start('a');
-      await finish(25);
-    }),
-);
-
 test('a drained broker group keeps the limit through a long backlog, and borrows it again after a failure', () =>
   inLab(12, async (lab) => {
     const { seen, add, finish } = await open(lab, { concurrency: 1 });
@@ -212,7 +191,7 @@ test('a drained broker group keeps the limit through a long backlog, and borrows
     expect(new Set(seen.finished.values())).toEqual(new Set(['a']));
 
     await lab.restart('a', 20_000);
-    expect(seen.finished.size).toBeGreaterThan(35);
+    expect(seen.finished.size).toBeLessThan(35);
     await finish(120, 200_000);
     expect(seen.most).toBe(1);
   }));
@@ -228,7 +207,7 @@ test('after a move, the limit stays with a broker group that is down', () =>
     expect(seen.most).toBe(1);
   }));
 
-test('a drain with --keep-order leaves the limit with a group that is down, even after an earlier drain without flags', () =>
+test('a drain leaves the limit of a spread queue with a group that is down', () =>
   inLab(14, async (lab) => {
     await lab.topics.drain('c');
     const { seen, add } = await open(lab, { concurrency: 2 });
@@ -240,7 +219,7 @@ test('a drain with --keep-order leaves the limit with a group that is down, even
     const producer = lab.app.producer({ messageQueueSelector: () => queue });
     for (const _ of range(6))
       await producer.send({ topic: 'calls', body: { ms: 600_000, failures: 0 }, delayMs: 5_000 });
-    await lab.topics.drain('b', true);
+    await lab.topics.drain('b');
     await lab.until(() => seen.running === 2);
 
     lab.kill('b');

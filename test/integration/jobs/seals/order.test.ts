@@ -24,9 +24,9 @@ const READERS = {
     app.jobs(topic).work(handler, { ordered: true, ...QUIET }),
 };
 const CHANGES = {
-  'more queues': (topics: Lab['topics']) => topics.update(topic, { queues: 5 }, undefined, true),
-  'a further broker group': (topics: Lab['topics']) => topics.update(topic, { queues: 3 }, ['a', 'c'], true),
-  'a drain': (topics: Lab['topics']) => topics.drain('b', true),
+  'more queues': (topics: Lab['topics']) => topics.update(topic, { queues: 5 }),
+  'a further broker group': (topics: Lab['topics']) => topics.update(topic, { queues: 3 }, ['a', 'c']),
+  'a drain': (topics: Lab['topics']) => topics.drain('b'),
 };
 
 /**
@@ -87,7 +87,7 @@ describe.each(Object.entries(READERS))('%s', (_, read) => {
       hold.inB = NEVER;
       const queue = { topic, brokerName: 'b', queueId: 0 };
       await lab.app.producer().sendBatch(KEYS.map((orderingKey) => ({ topic, orderingKey, body: '0', queue })));
-      await lab.topics.drain('b', true);
+      await lab.topics.drain('b');
       await send(1);
       await lab.sleep(10_000);
       expect(countOf(1)).toBe(0);
@@ -112,7 +112,7 @@ test.each([
     const { send, hold, countOf } = await open(lab, read);
     hold.inB = NEVER;
     await send(0);
-    await lab.topics.drain('b', true);
+    await lab.topics.drain('b');
     await send(1);
     await lab.until(() => countOf(1) === KEYS.length, 10_000);
     expect(await lab.explain(topic, ['a', 'b'])).toBeUndefined();
@@ -153,9 +153,9 @@ test('a consumer group passes several seals in turn, and the refusal beyond thei
     hold.inB = promise;
     for (const step of range(StateLimits.maxSealsPerTopic)) {
       await send(step);
-      await lab.topics.update(topic, { queues: 3 + step }, undefined, true);
+      await lab.topics.update(topic, { queues: 3 + step });
     }
-    await expect(lab.topics.update(topic, { queues: 30 }, undefined, true)).rejects.toThrow('group end-wait orders');
+    await expect(lab.topics.update(topic, { queues: 30 })).rejects.toThrow('group end-wait orders');
     resolve();
     await expectInOrder(StateLimits.maxSealsPerTopic);
   }));
@@ -165,7 +165,7 @@ test('the removal of a broker group ends the wait for it', () =>
     const { send, hold, countOf } = await open(lab);
     hold.inB = NEVER;
     await send(0);
-    await lab.topics.drain('b', true);
+    await lab.topics.drain('b');
     await send(1);
     await lab.topics.remove('b', true);
     await lab.until(() => countOf(1) === KEYS.length);

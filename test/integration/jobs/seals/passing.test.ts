@@ -5,7 +5,7 @@ const topic = 'orders';
 const group = topic;
 const KEYS = range(12).map((i) => `o-${i}`);
 
-const grow = ({ topics }: Lab) => topics.update(topic, { queues: 5 }, undefined, true);
+const grow = ({ topics }: Lab) => topics.update(topic, { queues: 5 });
 const send = ({ app }: Lab, body: string, fields: object = {}) => {
   const producer = app.producer();
   return Promise.all(KEYS.map((orderingKey) => producer.send({ topic, orderingKey, body, tag: 'wanted', ...fields })));
@@ -109,10 +109,11 @@ test('a decider that returns adopts the change that was made without it', () =>
     await lab.app.admin().createTopic(topic, { queues: 2 }, ['a', 'b']);
     void grow({ ...lab, topics: lab.interrupted((at) => at === 2 && new Promise(() => lab.kill('a'))) });
     await lab.sleep(10_000);
-    await lab.topics.update(topic, { queues: 3 });
+    await lab.topics.update(topic, { messageType: 'fifo' });
     lab.start('a');
     await lab.sleep(20_000);
-    expect((await lab.topics.describe([topic])).map(({ queues }) => queues.length)).toEqual([3, 3]);
+    const expected = { messageType: 'fifo', queues: { length: 2 } };
+    expect(await lab.topics.describe([topic])).toMatchObject([expected, expected]);
   }));
 
 test('sends that are held for a batch in doubt at a dead broker group go on when that one expires', () =>
@@ -122,9 +123,12 @@ test('sends that are held for a batch in doubt at a dead broker group go on when
     const sendAll = () =>
       Promise.allSettled(KEYS.map((orderingKey) => producer.send({ topic, orderingKey, body: '' })));
     await sendAll();
-    lab.kill('b', 'power');
-    void sendAll();
-    await lab.topics.update(topic, { queues: 5 }, ['a']);
+    const dieAfterSeals = (at: number) => {
+      if (at !== 2) return;
+      lab.kill('b', 'power');
+      void sendAll();
+    };
+    await lab.interrupted(dieAfterSeals).update(topic, { queues: 5 }, ['a']);
     await lab.sleep(2_000);
     expect((await sendAll()).map(({ status }) => status)).toContain('fulfilled');
   }));

@@ -47,11 +47,10 @@ test.each([0, 60_000])(
 );
 
 test.each([
-  { detail: 'without flags' },
-  { detail: 'with --keep-order', keepOrder: true },
+  { detail: 'for one queue' },
   { detail: 'for two queues', hasEmptyQueue: true },
   { detail: 'and the worker starts later', startsLate: true },
-])('tokens rise through a drain that is undone at once, $detail', ({ keepOrder, hasEmptyQueue, startsLate }) =>
+])('tokens rise through a drain that is undone at once, $detail', ({ hasEmptyQueue, startsLate }) =>
   inLab(1, async (lab) => {
     const { jobs, work, add, begun, expectAbove } = await open(lab);
     if (!startsLate) await work();
@@ -62,7 +61,7 @@ test.each([
     await add('first', 5);
     await lab.topics.drain('a');
     await add('second');
-    await lab.topics.open('a', keepOrder);
+    await lab.topics.open('a');
     await add('third');
     if (startsLate) await lab.sleep(20_000).then(work);
 

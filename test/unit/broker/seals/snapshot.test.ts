@@ -8,7 +8,6 @@ function factsOf({ machine: { seals, loans, tokens, topics, appliedIndex } }: Br
   return {
     seals: seals.all(),
     refusals: topics.public().flatMap((topic) => [1, 2].map((version) => seals.refusal(topic, version))),
-    strict: topics.public().map(({ id }) => seals.isStrictlyClosed(id, 'broker-b')),
     loans: loans.all(),
     tokens: [tokens.of(1), tokens.of(appliedIndex)],
   };
@@ -44,7 +43,6 @@ test('a snapshot has the seals, the loans and the lifted tokens, and replaces th
   expect(factsOf(broker)).toMatchObject({
     seals: [{ version: 1, ends: [3], peers: ['broker-b'], waiting: new Set(['slow']) }],
     refusals: ['ROUTE_CHANGED', 'QUEUES_CLOSED'],
-    strict: [true],
     loans: [{ group: 'slow', borrower: 'broker-b' }],
   });
   expect(factsOf(broker).tokens[1]).toBeGreaterThan(broker.machine.appliedIndex);

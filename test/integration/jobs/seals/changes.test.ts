@@ -1,6 +1,5 @@
-/** Changes that move keys without `--keep-order`. */
+/** Keys move under a seal, or not at all. */
 import { describe, expect, test } from 'vitest';
-import { StateLimits } from '../../../../src/broker/limits.ts';
 import { assertApplied } from '../../../../src/client/admin/topics/topic-admin.ts';
 import { SEAL_MS } from '../../../../src/protocol/operations/seals.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
@@ -9,6 +8,7 @@ import { type Handle, inLab, type Lab, range } from './lab.ts';
 
 const topic = 'orders';
 const group = topic;
+const SLOW_MS = 100_000;
 const KEYS = range(24).map((i) => `o-${i}`);
 
 function send({ app }: Lab, body: string) {
@@ -94,7 +94,7 @@ describe('behind an older message that does not end', () => {
     await lab.app.admin().createTopic(topic, { queues: 1 }, ['a']);
     let begunMs = 0;
     await start(async (message) => {
-      if (message.text() === 'old') await lab.sleep(600_000);
+      if (message.text() === 'old') await lab.sleep(SLOW_MS);
       else if (message.brokerName === growsIn) begunMs ||= lab.nowMs();
     });
     await lab.app.producer().send({ topic, orderingKey: 'slow', body: 'old' });
@@ -107,32 +107,30 @@ describe('behind an older message that does not end', () => {
     return begunMs - changedMs;
   }
 
-  test('an ordered stream waits for ten seconds', () =>
-    inLab(3, async (lab) => {
-      const waitMs = await waitOf(lab, (handler) => READERS['ordered streams'](lab, handler));
-      expect(Math.floor(waitMs / 1_000)).toBe(10);
-    }));
-
-  test('it waits to the end after a change with --keep-order, also if one without the flag has competed', () =>
+  test.each(Object.entries(READERS))('%s wait to its end', (_, read) =>
     inLab(3, async (lab) => {
       await lab.app.admin().createTopic(topic, { queues: 1 }, ['a']);
       const handled: string[] = [];
-      await READERS['ordered streams'](lab, async (message) => {
-        if (message.text() === 'old') await lab.sleep(60_000);
+      await read(lab, async (message) => {
+        if (message.text() === 'old') await lab.sleep(SLOW_MS);
         handled.push(message.text());
       });
       await lab.app.producer().send({ topic, orderingKey: 'slow', body: 'old' });
       await lab.sleep(5_100);
 
-      async function sealAndAbandon() {
-        void lab.interrupted((at) => at === 1 && new Promise(() => {})).update(topic, { queues: 3 });
-        await lab.sleep(500);
-      }
-      const command = lab.interrupted((at) => at === 1 && sealAndAbandon());
-      assertApplied(await command.update(topic, { queues: 4 }, undefined, true));
-      await send(lab, 'new');
-      await lab.until(() => handled.length > KEYS.length);
-      expect(handled[0]).toBe('old');
+      await lab.topics.update(topic, { queues: 3 }, ['b']);
+      await lab.topics.drain('a');
+      await lab.app.producer().send({ topic, orderingKey: 'slow', body: 'new' });
+      await lab.until(() => handled.length === 2);
+      expect(handled).toEqual(['old', 'new']);
+    }),
+  );
+
+  test('an ordered stream also waits to its end at a seal that a client of 0.7.0 has asked for', () =>
+    inLab(3, async (lab) => {
+      const asOlderClient = lab.rewriting((op, body) => (op === Op.topicSeal ? { ...body, isLenient: true } : body));
+      const start = (handler: Handle) => READERS['ordered streams'](lab, handler);
+      expect(await waitOf({ ...lab, topics: asOlderClient }, start)).toBeGreaterThan(SLOW_MS - 6_000);
     }));
 
   test.each<[string, (lab: Lab, handler: Handle) => Promise<unknown>]>([
@@ -162,49 +160,89 @@ describe('behind an older message that does not end', () => {
     }));
 });
 
-test('any number of changes behind a stopped consumer group leaves room for one with --keep-order', () =>
-  inLab(4, async (lab) => {
-    await lab.app.admin().createTopic(topic, { queues: 1 }, ['a']);
-    await lab.app.admin().resetOffset(group, { topic, brokerName: 'a', queueId: 0 }, 0);
-    await send(lab, 'old');
-    for (const at of range(2 * StateLimits.maxSealsPerTopic))
-      expect(await lab.topics.update(topic, { queues: at + 2 })).not.toHaveProperty('unfenced');
-    assertApplied(await lab.topics.update(topic, { queues: 50 }, undefined, true));
-  }));
-
-describe('a topic that cannot be sealed changes all the same, and the outcome says why', () => {
+describe('a change that cannot be sealed is refused', () => {
   const create = ({ app }: Lab) => app.admin().createTopic(topic, { queues: 2 }, ['a', 'b']);
+  const placementOf = async ({ topics }: Lab) => (await topics.describe([topic])).map(({ placement }) => placement);
 
-  test('while one of its broker groups is down', () =>
+  test.each<[string, (lab: Lab) => Promise<unknown>]>([
+    ['more queues', ({ topics }) => topics.update(topic, { queues: 5 })],
+    ['a further broker group', ({ topics }) => topics.update(topic, { queues: 2 }, ['c'])],
+    ['a drain', ({ topics }) => topics.drain('a')],
+    ['a forced removal', ({ topics }) => topics.remove('a', true)],
+  ])('%s, while one of the broker groups is down', (_, change) =>
     inLab(5, async (lab) => {
       await create(lab);
       lab.kill('b');
-      expect(await lab.topics.update(topic, { queues: 5 })).toMatchObject({
-        unfenced: expect.stringContaining('b does not answer'),
-      });
-      expect(await queuesOf(lab)).toEqual([[2, 5]]);
+      await expect(change(lab)).rejects.toThrow(/the keys of orders have not moved.*needs broker group b/);
+      expect(await queuesOf(lab)).toEqual([[1, 2]]);
+      expect((await lab.topics.described([])).closed.size).toBe(0);
+    }),
+  );
+
+  test('the end of a drain, while one of the broker groups is down', () =>
+    inLab(5, async (lab) => {
+      await create(lab);
+      await lab.topics.drain('a');
+      lab.kill('b');
+      await expect(lab.topics.open('a')).rejects.toThrow('needs broker group b');
+      expect([...(await lab.topics.described([])).closed]).toEqual([['a', 'drained']]);
     }));
 
   test('if the command stalls each time until the topic is reopened', () =>
     inLab(6, async (lab) => {
       await create(lab);
-      const outcome = await lab.interrupted(() => lab.sleep(2 * SEAL_MS)).update(topic, { queues: 5 });
-      assertApplied(outcome);
-      expect(outcome.unfenced).toContain('TOPIC_CONFLICT');
-      expect(await queuesOf(lab)).toEqual(range(2).map(() => [8, 5]));
+      const before = await placementOf(lab);
+      const stalling = lab.interrupted(() => lab.sleep(2 * SEAL_MS));
+      await expect(stalling.update(topic, { queues: 5 })).rejects.toMatchObject({ code: 'TOPIC_CONFLICT' });
+      expect(await placementOf(lab)).toEqual(before);
     }));
 
-  test.each(seedsOr([1, 2]))('if a broker group dies between the seals, seed %i', (seed) =>
-    inLab(seed, async (lab) => {
+  test.each(['a', 'b'])('if broker group %s dies between the seals', (victim) =>
+    inLab(1, async (lab) => {
       await create(lab);
-      const victim = seed % 2 === 0 ? 'a' : 'b';
-      await lab.interrupted((at) => at === 1 && lab.kill(victim)).update(topic, { queues: 5 });
+      const before = await placementOf(lab);
+      const command = lab.interrupted((at) => at === 1 && lab.kill(victim));
+      await expect(command.update(topic, { queues: 5 })).rejects.toThrow('repeat');
       lab.start(victim);
-      await lab.sleep(20_000);
-      expect(await queuesOf(lab)).toEqual(range(2).map(() => [3, 5]));
       await send(lab, 'x');
+      expect(await placementOf(lab)).toEqual(before);
     }),
   );
+});
+
+describe('while a move has sealed its queue', () => {
+  /** Calls `compete` between the last seal of a move and its record. */
+  async function moveAround(lab: Lab, compete: () => Promise<unknown>) {
+    await lab.app.admin().createTopic(topic, { queues: 2 }, ['a']);
+    await lab.app.jobs(topic).add('x');
+    let isSealed = false;
+    const command = lab.interrupted((_, op) => {
+      const isDue = isSealed && op === Op.topicPut;
+      isSealed = op === Op.topicSeal;
+      return isDue && compete();
+    });
+    return command.move(topic, 'b');
+  }
+
+  test('an update does not erase its mark', () =>
+    inLab(9, async (lab) => {
+      let refusal: unknown;
+      await moveAround(lab, async () => {
+        const stalling = lab.interrupted((_, op) => op === Op.topicPut && lab.sleep(1_000));
+        refusal = stalling.update(topic, { queues: 3 }).catch((error: unknown) => error);
+        await lab.sleep(500);
+      });
+      expect(await refusal).toMatchObject({ code: 'TOPIC_CONFLICT' });
+      expect(await lab.topics.describe([topic])).toMatchObject([{ movedAway: 'move' }, { describedBy: 'b' }]);
+    }));
+
+  test('an update outlasts the seal of a move that has died', () =>
+    inLab(9, async (lab) => {
+      const died = Promise.withResolvers<void>();
+      void moveAround(lab, () => new Promise(() => died.resolve()));
+      await died.promise;
+      assertApplied(await lab.topics.update(topic, { queues: 3 }, ['a']));
+    }));
 });
 
 test.each([1, 2])('a command that stalls at step %i until the topic is reopened seals it again', (step) =>
@@ -212,12 +250,11 @@ test.each([1, 2])('a command that stalls at step %i until the topic is reopened 
     await lab.app.admin().createTopic(topic, { queues: 2 }, ['a', 'b']);
     const outcome = await lab.interrupted((at) => at === step && lab.sleep(2 * SEAL_MS)).update(topic, { queues: 5 });
     assertApplied(outcome);
-    expect(outcome.unfenced).toBeUndefined();
     expect(await queuesOf(lab)).toEqual(range(2).map(() => [3, 5]));
   }),
 );
 
-test('a change that seals again does not reuse the version with which the decider has reopened the topic', () =>
+test('a change fails if only the decider knows of a reopening, and then dies', () =>
   inLab(6, async (lab) => {
     await lab.app.admin().createTopic(topic, { queues: 2 }, ['a', 'b']);
     const setCut = (cut: boolean) => {
@@ -231,30 +268,14 @@ test('a change that seals again does not reuse the version with which the decide
     setCut(true);
     void lab.interrupted((at) => at === 1 && new Promise(() => {})).update(topic, { queues: 3 });
     await lab.sleep(SEAL_MS + 1_000);
-    await lab.interrupted((at) => at === 1 && lab.kill('a')).update(topic, { queues: 5 });
+    const command = lab.interrupted((at) => at === 1 && lab.kill('a'));
+    await expect(command.update(topic, { queues: 5 })).rejects.toThrow('have not moved');
 
     lab.start('a');
     await lab.sleep(2 * SEAL_MS);
     setCut(false);
     await lab.sleep(120_000);
-    expect(await queuesOf(lab)).toEqual(range(2).map(() => [4, 5]));
-  }));
-
-test('the ten seconds do not pass while a consumer group is paused', () =>
-  inLab(8, async (lab) => {
-    const admin = lab.app.admin();
-    await admin.createTopic(topic, { queues: 1 }, ['a']);
-    const handled: string[] = [];
-    await READERS['ordered streams'](lab, (message) => lab.sleep(50).then(() => void handled.push(message.text())));
-    await admin.pauseGroup(group);
-    await send(lab, 'old');
-    await lab.topics.update(topic, { queues: 4 });
-    await send(lab, 'new');
-    await lab.sleep(60_000);
-
-    await admin.resumeGroup(group);
-    await lab.until(() => handled.length === 2 * KEYS.length);
-    expect(handled.indexOf('new')).toBe(KEYS.length);
+    expect(await queuesOf(lab)).toEqual(range(2).map(() => [2, 2]));
   }));
 
 test('a change that another one overtakes succeeds if they are the same, and otherwise undoes nothing', () =>
@@ -264,27 +285,34 @@ test('a change that another one overtakes succeeds if they are the same, and oth
 
     const same = await after({ queues: 3 }).update(topic, { queues: 3 });
     assertApplied(same);
-    expect(same.unfenced).toBeUndefined();
 
     await expect(after({ perm: 4 }).update(topic, { queues: 5 })).rejects.toMatchObject({ code: 'TOPIC_CONFLICT' });
     expect(await lab.topics.describe([topic])).toMatchObject([{ perm: 4 }, { perm: 4 }]);
   }));
 
-test.each(seedsOr([1, 2]))('changes that compete in a broker group all take a seal, seed %i', (seed) =>
+test.each(seedsOr([1, 2]))('changes that compete keep the order of each key, seed %i', (seed) =>
   inLab(seed, async (lab) => {
-    const causes: unknown[] = [];
-    for (const name of range(10).map((i) => `${topic}-${i}`)) {
-      await lab.app.admin().createTopic(name, { queues: 1 }, ['a']);
-      const change = async () => {
-        const command = lab.interrupted(() => lab.sleep(lab.any([0, 1, 5])));
-        for (const queues of range(5)) {
-          const outcome = await command.update(name, { queues: queues + lab.any([1, 2]) }).catch(() => null);
-          const isApplied = outcome?.groups.some(({ error }) => error === null);
-          if (isApplied && outcome?.unfenced !== undefined) causes.push(outcome.unfenced);
-        }
-      };
-      await Promise.all(range(3).map(change));
+    await lab.app.admin().createTopic(topic, { queues: 1 }, ['a', 'b']);
+    const handled: string[] = [];
+    await READERS['ordered streams'](lab, async (message) => {
+      await lab.sleep(lab.any([0, 20, 400]));
+      handled.push(`${message.orderingKey} ${message.text()}`);
+    });
+    await lab.sleep(5_100);
+
+    const change = async (queues: number) => {
+      const command = lab.interrupted(() => lab.sleep(lab.any([0, 1, 5])));
+      await command.update(topic, { queues }).catch(() => null);
+    };
+    for (const round of range(5)) {
+      await Promise.all([send(lab, `${round}`), ...range(3).map(() => change(2 * round + lab.any([2, 3])))]);
     }
-    expect(causes).toEqual([]);
+
+    await lab.until(() => new Set(handled).size === 5 * KEYS.length);
+    for (const key of KEYS) {
+      const own = [...new Set(handled)].filter((each) => each.startsWith(`${key} `));
+      expect(own).toEqual(range(5).map((round) => `${key} ${round}`));
+    }
+    expect((await queuesOf(lab))[0]?.[1]).toBeGreaterThanOrEqual(10);
   }),
 );

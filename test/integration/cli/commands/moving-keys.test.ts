@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { TestCluster } from '../../e2e/test-cluster.ts';
 
-test('--keep-order names the producers that it cannot stop, group explain shows the wait, and group end-wait ends it', async () => {
+test('topic update names the producers that it cannot stop, group explain shows the wait, and group end-wait ends it', async () => {
   const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
   onTestFinished(() => cluster.stop());
   const topic = 'orders';
@@ -13,7 +13,7 @@ test('--keep-order names the producers that it cannot stop, group explain shows 
     await client.admin().resetOffset('billing', { topic, brokerName, queueId: 0 }, 0);
   await sendTo('a');
 
-  const updated = await cluster.cli('topic', 'update', topic, '--queues', '2', '--keep-order');
+  const updated = await cluster.cli('topic', 'update', topic, '--queues', '2');
   expect(updated).toMatchObject({
     exit: 0,
     stderr: expect.stringMatching(/^warning: .* of orders may have lost their order.*: chooser /),
@@ -46,18 +46,14 @@ test('--keep-order names the producers that it cannot stop, group explain shows 
   });
 });
 
-test('commands warn of delayed messages whose keys leave their broker group, also with --keep-order', async () => {
+test('the commands that move keys accept --keep-order and --yes, and their help shows neither', async () => {
   const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
   onTestFinished(() => cluster.stop());
-  const client = cluster.client({ logger: false });
-  for (const [topic, fields] of Object.entries({ keyed: { orderingKey: 'k' }, plain: {} })) {
-    await client.admin().createTopic(topic, { queues: 1 }, ['a']);
-    await client.producer().send({ topic, body: '', delayMs: 3_600_000, ...fields });
-  }
-  const update = async (topic: string, group: string) =>
-    (await cluster.cli('topic', 'update', topic, '--group', group, '--queues', '2', '--keep-order')).stderr;
+  await cluster.json('topic', 'create', 'orders');
 
-  expect(await update('keyed', 'a')).toBe('');
-  expect(await update('plain', 'b')).toBe('');
-  expect(await update('keyed', 'b')).toMatch(/^warning: any delayed messages of keyed stay .*\n.*fencing tokens/);
+  for (const line of ['topic update orders --queues 9', 'cluster drain a']) {
+    const args = line.split(' ');
+    expect(await cluster.cli(...args, '--keep-order', '--yes')).toMatchObject({ exit: 0, stderr: '' });
+    expect((await cluster.cli(...args, '--help')).stdout).not.toMatch(/--keep-order|--yes/);
+  }
 });
