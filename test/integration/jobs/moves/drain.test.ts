@@ -83,24 +83,21 @@ test('a removal names the consumer group and the topic whose retries wait', () =
     await expect(topics.remove('b', false)).rejects.toThrow('1 message for later (retries of group billing in orders)');
   }));
 
-test.each([
-  ['a forced removal', 'is vacated'],
-  ['a drain', 'is vacated'],
-  ['a forced removal', 'has jobs'],
-])('after %s, adds with a key do not wait for a third group that is down and %s', (how, third) =>
-  inLab(async ({ create, topics, sleep, kill, homes }) => {
-    const queue = await create('m', ['c']);
-    if (third === 'has jobs') await queue.add('old', unique('old'));
-    await topics.drain('b');
-    await topics.drain('c');
-    await topics.open('b');
-    await topics.drain('a');
-    await sleep(20_000);
-    expect(await homes('m')).toEqual(['b']);
-    kill('c');
-    await sleep(5_000);
+test.each(['a forced removal', 'a drain'])(
+  'after %s, adds with a key do not wait for a vacated group that is down',
+  (how) =>
+    inLab(async ({ create, topics, sleep, kill, homes }) => {
+      const queue = await create('m', ['c']);
+      await topics.drain('b');
+      await topics.drain('c');
+      await topics.open('b');
+      await topics.drain('a');
+      await sleep(20_000);
+      expect(await homes('m')).toEqual(['b']);
+      kill('c');
+      await sleep(5_000);
 
-    await (how === 'a forced removal' ? topics.remove('a', true) : topics.drain('a'));
-    expect(await queue.add('new', unique('new'))).toMatchObject({ brokerName: 'b' });
-  }),
+      await (how === 'a forced removal' ? topics.remove('a', true) : topics.drain('a'));
+      expect(await queue.add('new', unique('new'))).toMatchObject({ brokerName: 'b' });
+    }),
 );

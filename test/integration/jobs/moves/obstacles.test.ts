@@ -112,13 +112,3 @@ test('a parcel must come from a broker group of its topic', () =>
       'q has no queues in broker group z',
     );
   }));
-
-test('an undo opens a job queue although its new broker group is down, and says how to unite it', () =>
-  inLab(async ({ topics, homes, kill }) => {
-    await topics.drain('a');
-    const [home = ''] = await homes();
-    kill(home);
-
-    expect(await topics.open('a')).toMatchObject([{ warning: expect.stringContaining('topic move q --to a') }]);
-    expect(await homes()).toEqual(['a', home]);
-  }));

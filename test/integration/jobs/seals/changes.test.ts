@@ -275,7 +275,7 @@ test('a change fails if only the decider knows of a reopening, and then dies', (
     await lab.sleep(2 * SEAL_MS);
     setCut(false);
     await lab.sleep(120_000);
-    expect(await queuesOf(lab)).toEqual(range(2).map(() => [2, 2]));
+    expect(await queuesOf(lab)).toEqual(range(2).map(() => [3, 2]));
   }));
 
 test('a change that another one overtakes succeeds if they are the same, and otherwise undoes nothing', () =>

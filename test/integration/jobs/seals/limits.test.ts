@@ -168,16 +168,17 @@ test.each([
   ['a drain', { messages: 2, perMs: 1_000 }, 'a'],
   ['a drain', { perKey: { concurrency: 1 } }, 'a'],
   ['its undo', { concurrency: 2 }, 'b'],
-])('after %s, a queue with %j goes on while its former broker group is down', (_, limit, down) =>
+])('after %s, a queue with %j waits while its former broker group is down with the limit', (_, limit, down) =>
   inLab(10, async (lab) => {
     await lab.topics.drain('c');
-    const { add, finish } = await open(lab, limit);
+    const { seen, add } = await open(lab, limit);
     if (down === 'b') await lab.topics.drain('a');
     await add(10, 600_000);
     await (down === 'b' ? lab.topics.open('a') : lab.topics.drain('a'));
     lab.kill(down);
     await add(5);
-    await finish(5, 13_000);
+    await lab.sleep(30_000);
+    expect(seen.finished.size).toBe(0);
   }),
 );
 

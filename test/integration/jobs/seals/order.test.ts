@@ -236,13 +236,11 @@ test.each([
   ),
 );
 
-test('a command that wakes up after the reopening changes nothing', () =>
+test('a command that wakes up after the reopening seals again', () =>
   inLab(7, (lab) =>
     underLoad(lab, undefined, async () => {
-      await expect(CHANGES['more queues'](lab.interrupted((at) => at === 2 && lab.sleep(7_000)))).rejects.toThrow(
-        'have not moved',
-      );
-      expect((await lab.topics.describe([topic])).map((each) => each.queues.length)).toEqual([2, 2]);
+      await CHANGES['more queues'](lab.interrupted((at) => at === 2 && lab.sleep(7_000)));
+      expect((await lab.topics.describe([topic])).map((each) => each.queues.length)).toEqual([5, 5]);
     }),
   ));
 

@@ -29,21 +29,19 @@ async function open(lab: Lab, name = topic) {
   };
 }
 
-test.each([0, 60_000])(
-  'after a drain without flags, newer jobs have the higher tokens; the old group is down for %i ms',
-  (downMs) =>
-    inLab(1, async (lab) => {
-      const { work, add, begun, expectAbove } = await open(lab);
-      await work();
-      await add('old', 30);
-      await lab.topics.drain('a');
-      if (downMs > 0) await lab.restart('a', downMs);
-      await begun('old', 30);
+test.each([0, 60_000])('after a drain, newer jobs have the higher tokens; the old group is down for %i ms', (downMs) =>
+  inLab(1, async (lab) => {
+    const { work, add, begun, expectAbove } = await open(lab);
+    await work();
+    await add('old', 30);
+    await lab.topics.drain('a');
+    if (downMs > 0) await lab.restart('a', downMs);
+    await begun('old', 30);
 
-      await add('new');
-      await begun('new');
-      expectAbove('new', 'old');
-    }),
+    await add('new');
+    await begun('new');
+    expectAbove('new', 'old');
+  }),
 );
 
 test.each([
