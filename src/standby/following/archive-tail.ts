@@ -73,7 +73,8 @@ export class ArchiveTail {
       const [next] = segment.chunks;
       const continues = next?.firstIndex === end().index + 1;
       if (continues) for await (const groups of this.#groupsIn([segment], end())) await append(groups);
-      // After a change of leader, the next entry may be in a chunk that begins earlier.
+      // After a change of leader, the next entry may be in a chunk that begins earlier. Only the status shows that a
+      // segment was ended early: a listing of the next one would double the cost of each look.
       if (isThorough || (next !== undefined && !continues) || (this.status?.lastIndex ?? 0) > end().index)
         for await (const groups of this.#groupsIn(this.history.segments(end().position), end())) await append(groups);
       this.obstruction = null;

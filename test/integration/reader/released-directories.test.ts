@@ -99,7 +99,9 @@ test('inspect shows which segments are compressed, and the sizes of their files'
   const path = join(data, 'commitlog', '0'.repeat(20));
   const { segmentBytes } = await DirectorySource.open(disk, data);
   const file = await disk.open(path + COMPRESSED, { access: 'readwrite', create: true });
-  await new CompressedWriter(file, 0, segmentBytes).append(Buffer.concat([readFileSync(path)], segmentBytes));
+  const writer = new CompressedWriter(file, 0, segmentBytes);
+  await writer.append(readFileSync(path));
+  await writer.finish();
   await file.close();
   rmSync(path);
   const fileBytes = statSync(path + COMPRESSED).size;

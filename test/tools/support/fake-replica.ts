@@ -35,11 +35,14 @@ export class FakeReplica implements ReplicaApi {
   #applied = 0;
   #committing = 0;
   #chain = 0;
+  #endsSegment = false;
   #logTimeMs = 1_700_000_000_000;
   /** Positions below are not in the hot tail. */
   hotFrom = 0;
   coldReads = 0;
   fresh = true;
+  /** The log's memory must have room for the unused rest of each segment that ends early. */
+  endsSegments = false;
   inSync = true;
   refusal: ProposeRefusal | null = null;
   /** Bytes on disk for each byte of the log; below 1 if segments are compressed. */
@@ -96,7 +99,9 @@ export class FakeReplica implements ReplicaApi {
     const sizeBytes = ENTRY_HEADER_BYTES + body.length;
     let at = this.#end;
     const segmentEnd = Math.ceil((at + 1) / this.#segmentBytes) * this.#segmentBytes;
-    if (at === 0 || at + sizeBytes > segmentEnd) at = (at === 0 ? 0 : segmentEnd) + BLOCK_BYTES + GROUP_HEADER_BYTES;
+    const beginsSegment = at === 0 || at + sizeBytes > segmentEnd || this.#endsSegment;
+    if (beginsSegment) at = (at === 0 ? 0 : segmentEnd) + BLOCK_BYTES + GROUP_HEADER_BYTES;
+    this.#endsSegment = false;
     assert(at + sizeBytes <= this.log.length, 'the fake log is full');
     const entry = this.log.subarray(at, at + sizeBytes);
     writeU32(entry, Entry.magic, ENTRY_MAGIC);
@@ -119,6 +124,10 @@ export class FakeReplica implements ReplicaApi {
     return this.positions.length;
   }
 
+  endSegment(): boolean {
+    this.#endsSegment = this.endsSegments && this.#role.role === 'leader' && this.allApplied();
+    return this.#endsSegment;
+  }
   hurry(): void {}
   beforeGroupCloses(callback: () => void): void {
     this.#beforeClose.push(callback);
