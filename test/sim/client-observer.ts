@@ -37,6 +37,7 @@ const FOLLOWED: ReadonlySet<number> = new Set([
   Op.sendDeduplicated,
   Op.sendUnique,
   Op.sendJobs,
+  Op.sendReplacing,
   Op.sendRetries,
   Op.pull,
   Op.offsetCommit,

@@ -9,7 +9,7 @@ import type { TopicState } from '../topics/state/topics.ts';
 import { isClosedIn, isVacated } from './remains.ts';
 
 /** What the ids of a question are: jobs, or the digests of keys of a kind. A datagram has the position in this list. */
-const SUBJECTS = ['job', 'window', 'finished', 'started'] as const;
+const SUBJECTS = ['job', 'window', 'finished', 'started', 'delayed'] as const;
 const NO_HOLDER = '0'.repeat(32);
 /** The waits for an answer, after each of which the question is sent again. */
 const WAITS_MS = [50, 150, 300, 500] as const;
@@ -136,6 +136,8 @@ export class HolderQuestions {
       if (subject === 'job') holders.push((await hasEnded(topic, id, group)) ? NO_HOLDER : id);
       else if (subject === 'window')
         holders.push(state.dedupKeys.findDigest(topic.id, digestFrom(id), nowMs)?.msgId ?? NO_HOLDER);
+      else if (subject === 'delayed')
+        holders.push(state.jobKeys.delayedWith(topic.id, group, digestFrom(id), nowMs) ?? NO_HOLDER);
       else holders.push(state.jobKeys.blockerOf(topic.id, group, digestFrom(id), subject, nowMs) ?? NO_HOLDER);
     }
     const vacated = Number(ids.length === 0 && isVacated(state, topic, nowMs));

@@ -12,6 +12,8 @@ export interface DedupFlags {
   /** In ms. */
   readonly dedupWindow?: number;
   readonly dedupUntilFinishedBy?: string;
+  readonly replace?: boolean;
+  readonly group?: string;
 }
 
 export function withDedupFlags(command: Command): Command {
@@ -23,13 +25,15 @@ export function withDedupFlags(command: Command): Command {
     )
     .option(
       '--dedup-window <duration>',
-      'how long the key stays taken, like 90s or 1h, up to 7d (default: 5m)',
+      'how long the key stays taken, like 90s or 1h, up to 7d (default: 5m, and for a delayed job until it starts)',
       windowMsOf,
     )
     .option(
       '--dedup-until-finished-by <group>',
       'the key is also free once this consumer group has finished its message; needs --dedup-window',
-    );
+    )
+    .option('--replace', 'store the job, and remove the one that has its --dedup-key, unless that runs')
+    .option('--group <group>', "the workers whose job has the key (default: the topic's only group of workers)");
 }
 
 export function dedupKeyOf(text: string): string {
@@ -54,6 +58,12 @@ export function dedupFields(flags: DedupFlags): Pick<Message, 'dedupKey' | 'dedu
     throw usageError(
       '--dedup-until-finished-by needs --dedup-window: the longest time that the job may stay unfinished',
     );
+
+  const jobFlag = (['replace', 'group'] as const).find((name) => flags[name] !== undefined);
+  if (jobFlag !== undefined && dedupKey === undefined) throw usageError(`--${jobFlag} needs --dedup-key`);
+  if (jobFlag !== undefined && dedupUntilFinishedBy !== undefined)
+    throw usageError(`give either --${jobFlag} or --dedup-until-finished-by, not both`);
+
   if (dedupKey === undefined) {
     if (dedupWindow !== undefined) throw usageError('--dedup-window needs --dedup-key');
     return {};

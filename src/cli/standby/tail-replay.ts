@@ -10,7 +10,7 @@ import { COPY_TIMEOUT_MS, type Copy, CopySender } from '../../client/admin/copy-
 import type { ClientCore } from '../../client/client-core.ts';
 import type { MessageQueue } from '../../client/message-queue.ts';
 import { DEFAULT_DEDUP_WINDOW_MS } from '../../protocol/dedup.ts';
-import { LedgerError } from '../../protocol/errors.ts';
+import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
 import { DROPPED } from '../../protocol/operations/send.ts';
 import { Op, type SendOp } from '../../protocol/operations.ts';
 import { Property } from '../../protocol/properties.ts';
@@ -24,6 +24,7 @@ import { DeferredJobs } from './deferred-jobs.ts';
 
 /** Messages that are looked up at once. A broker takes 256 lookups from all clients. */
 const ROUND_MESSAGES = 64;
+const NOT_DELAYED: readonly ErrorCode[] = ['ALREADY_DELIVERED', 'MESSAGE_NOT_FOUND'];
 
 export type Fate = Exclude<TailPart['kind'], 'batch'> | 'sent' | 'finished' | 'present' | 'duplicate' | 'refused';
 
@@ -56,6 +57,10 @@ interface Outgoing extends Parcel, Copy {
 }
 
 const keyOf = ({ line, group }: Parcel): string => `${line.msgId} ${line.topic} ${group}`;
+
+/** The group of workers in which the key of a message follows its job. */
+const keyGroupOf = ({ systemProperties: system = {} }: MessageLine): string | undefined =>
+  system[Property.dedupUntil] === undefined ? system[Property.dedupJob] : system[Property.dedupGroup];
 
 export class TailReplay {
   readonly #core: ClientCore;
@@ -210,12 +215,37 @@ export class TailReplay {
   /** @param left for one queue, in order */
   async #send(left: Outgoing[]): Promise<void> {
     for (const one of left) await this.#mark(one);
+    await Promise.all(left.map((one) => this.#cancelReplaced(one)));
     while (left[0] !== undefined) {
       const { op, queue } = left[0];
       const other = left.findIndex((one) => one.op !== op);
       await this.#goOn();
       for (const { baseOffset } of await this.#sender.send(op, queue, other < 0 ? left : left.slice(0, other)))
         this.#settle(left.shift() as Outgoing, baseOffset <= DROPPED ? 'duplicate' : 'sent');
+    }
+  }
+
+  /**
+   * A delayed job from before the tail may still have the key of a job of the tail. Then it was replaced or removed
+   * there, and must not make its successor a duplicate.
+   */
+  async #cancelReplaced({ op, line, queue: { topic, brokerName } }: Outgoing): Promise<void> {
+    const key = line.systemProperties?.[Property.dedupKey];
+    const group = keyGroupOf(line);
+    if (op === Op.send || key === undefined || group === undefined) return;
+
+    const request = { topic, group, key };
+    const { stored } = (await this.#core.askLeader(brokerName, Op.dedupKeyGet, request, COPY_TIMEOUT_MS)).body;
+    if (stored === undefined || this.#reader.holdsKey(topic, stored.msgId, key, null)) return;
+
+    const { job } = (await this.#core.askLeader(brokerName, Op.dedupKeyNewest, request, COPY_TIMEOUT_MS)).body;
+    if (job?.msgId !== stored.msgId || job.storedMs > this.#reader.sinceMs) return;
+
+    try {
+      await this.#core.askLeader(brokerName, Op.delayCancel, { id: job.msgId, topic }, COPY_TIMEOUT_MS);
+    } catch (error) {
+      const isNotDelayed = error instanceof LedgerError && NOT_DELAYED.includes(error.code);
+      if (!isNotDelayed) throw error;
     }
   }
 
@@ -291,6 +321,10 @@ function sendOpOf(
   if (key === undefined) return Op.send;
   if (system[Property.dedupUntil] !== undefined)
     return reader.holdsKey(topic, msgId, key, group ?? '') ? Op.sendJobs : Op.send;
+
+  // A delayed job keeps its key beyond its window.
+  const workers = system[Property.dedupJob];
+  if (workers !== undefined && reader.holdsKey(topic, msgId, key, workers)) return Op.sendDeduplicated;
   if (bornTimeMs + Number(system[Property.dedupWindowMs] ?? DEFAULT_DEDUP_WINDOW_MS) <= nowMs) return Op.send;
   if (group === undefined) return Op.sendDeduplicated;
   return reader.holdsKey(topic, msgId, key, null) ? Op.sendUnique : Op.send;

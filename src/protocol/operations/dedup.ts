@@ -33,6 +33,15 @@ export const sendJobs = operation(202, {
   response: send.response,
 });
 
+/** The same, but each job takes its key, and removes the job that had it. From feature level 14 on. */
+export const sendReplacing = operation(166, {
+  needs: 'handler',
+  answeredBy: 'any',
+  movesMessages: true,
+  request: send.request,
+  response: send.response,
+});
+
 const storedKey = map({
   /** Id of the message that has taken the key. */
   msgId: textUpTo(32),

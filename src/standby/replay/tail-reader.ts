@@ -53,6 +53,11 @@ export class TailReader {
     return new TailReader(tail, letters);
   }
 
+  /** Log time of the tail's first entry. */
+  get sinceMs(): number {
+    return this.#tail.sinceMs;
+  }
+
   /** In the order of the log. */
   async *parts(): AsyncGenerator<TailPart> {
     const { state, point } = this.#tail;

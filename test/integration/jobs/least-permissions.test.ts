@@ -68,6 +68,38 @@ describe('a user who may only send', { timeout: 60_000 }, () => {
     expect(await admin.jobs(name).state(job)).toMatchObject({ state: 'waiting' });
   });
 
+  test.each([
+    ['sender', 'waiting'],
+    ['admin', 'removed'],
+  ] as const)('replaces a delayed job, but no waiting one: after a %s that is %s', async (user, state) => {
+    const name = `q-replace-${user}`;
+    await admin.admin().createTopic(name);
+    const queue = (user === 'sender' ? sender : admin).jobs(name);
+    const key = { dedupKey: 'k', replace: true };
+    const added = [await queue.add('delayed', { ...key, delayMs: 3_600_000 }), await queue.add('waiting', key)];
+    added.push(await queue.add('last', key));
+
+    const states = await Promise.all(added.map(async (job) => (await admin.jobs(name).state(job))?.state));
+    expect(states).toEqual(['removed', state, 'waiting']);
+  });
+
+  test.each([
+    ['sender', []],
+    ['operator', ['--workers', 'q-named-otherwise']],
+  ] as const)('moves a reminder with the command, as does a %s', async (user, workers) => {
+    const name = `q-send-${user}`;
+    await run('admin', 'topic', 'create', name, ...(user === 'sender' ? ['--workers'] : workers));
+    const send = (body: string, ...more: string[]) =>
+      run(user, 'send', name, '--body', body, '--dedup-key', 'k', '--delay', '365d', ...more);
+    expect(await send('old', ...(user === 'sender' ? ['--group', name] : []))).toMatchObject({ exit: 0 });
+    expect(await send('new', '--replace')).toMatchObject({ exit: 0 });
+
+    const queue = admin.jobs(name, { group: workers[1] ?? name });
+    expect(await queue.counts()).toMatchObject({ delayed: 1 });
+    expect((await queue.get({ dedupKey: 'k' }))?.message.text()).toBe('new');
+    expect(await run(user, 'send', name, '--body', 'x', '--replace')).toMatchObject({ exit: 2 });
+  });
+
   test('registers it with the command, too', async () => {
     await admin.admin().createTopic('q-command');
     expect(await run('sender', 'topic', 'create', 'q-command', '--workers')).toMatchObject({ exit: 0 });

@@ -115,6 +115,8 @@ test('a job that one group of workers had finished reaches only the other one', 
 
 test.each([
   {},
+  { delayMs: 3_600_000 },
+  { replace: true, delayMs: 3_600_000 },
   { dedupUntil: 'finished' },
   { dedupUntil: 'started', delayMs: 3_600_000 },
   { dedupUntilFinishedBy: 'mails', dedupWindowMs: 3_600_000 },
@@ -140,6 +142,21 @@ test.each([
   expect(await world.run('west', replaying())).toEqual({ mails: { sent: 2 } });
   expect(await world.use((client) => client.jobs('mails').add('again', key))).toMatchObject({ duplicate: true });
   expect(await handledAt(world, 'west')).toEqual(['dead', 'later']);
+});
+
+test('a reminder that was moved in the tail replaces the one from before it', async () => {
+  const remind =
+    (day: string, replace: boolean): Work =>
+    (client) =>
+      client.jobs('mails').add(day, { dedupKey: 'lease', delayMs: 3_600_000, replace });
+  using world = await afterLosing(remind('new day', true), remind('old day', false));
+  expect(await world.run('west', replaying())).toEqual({ mails: { sent: 1 } });
+
+  await world.use(async (client) => {
+    expect(await client.jobs('mails').counts()).toMatchObject({ delayed: 1 });
+    await client.jobs('mails').runNow({ dedupKey: 'lease' });
+  });
+  expect(await handledAt(world, 'west')).toEqual(['new day']);
 });
 
 test('a missing topic is named, and its messages follow once it exists', async () => {

@@ -264,6 +264,7 @@ export class ScriptedGroup {
       case Op.sendDeduplicated:
       case Op.sendUnique:
       case Op.sendJobs:
+      case Op.sendReplacing:
         if (this.dedupKeys === null) connection.send(encodeRefusal(requestId, 'UNKNOWN_OPERATION'));
         else this.#send(endpoint, connection, request);
         return;

@@ -262,6 +262,7 @@ export const REQUESTS: { readonly [O in keyof Requests]: Requests[O] } = {
   [Op.sendDeduplicated]: { oneWay: false, replication: 2, parts: [{ ...queue, sizeBytes: 3 }] },
   [Op.sendUnique]: { oneWay: false, replication: 2, parts: [{ ...queue, sizeBytes: 3 }] },
   [Op.sendJobs]: { oneWay: false, replication: 2, parts: [{ ...queue, sizeBytes: 3 }] },
+  [Op.sendReplacing]: { oneWay: false, replication: 2, parts: [{ ...queue, sizeBytes: 3 }] },
   [Op.sendRetries]: { oneWay: false, replication: 2, parts: [{ ...queue, sizeBytes: 3 }] },
   [Op.deadLetterRemove]: { group: 'g', offsets: [0, 2 ** 40] },
   [Op.dedupKeyNewest]: { topic: 't', group: 'g', key: 'order-4711/paid' },

@@ -17,4 +17,9 @@ export const DEDUP_COMMANDS = {
 export const JOB_KEY_COMMANDS = {
   /** Removes some keys of ended jobs. The result is their number. */
   jobKeysSweep: command(204, LevelOf.jobKeys, {}),
+  /**
+   * If the next guarded batch has this checksum, its jobs replace those that have their keys. `mayRemoveQueued` has a
+   * bit for each message; without it, only a delayed job is removed.
+   */
+  jobsReplace: command(166, LevelOf.replacedJobs, { checksum: number, mayRemoveQueued: number }),
 };

@@ -5,7 +5,13 @@
  * start, so the last entry that is left is never that of an outdated job.
  */
 import { shortCrc32 } from '../../../base/short-crc.ts';
-import { dedupGroupOf, dedupKeyOf, dedupUntilOf, MAX_DEDUP_BATCH_MESSAGES } from '../../../protocol/dedup.ts';
+import {
+  dedupGroupOf,
+  dedupJobOf,
+  dedupKeyOf,
+  dedupUntilOf,
+  MAX_DEDUP_BATCH_MESSAGES,
+} from '../../../protocol/dedup.ts';
 import { formatMessageId } from '../../../protocol/message-id.ts';
 import { batchCount, batchIdHigh, batchIdLow } from '../../../protocol/record-batch.ts';
 import { keyHash } from '../../../protocol/record-batch-encoder.ts';
@@ -67,7 +73,11 @@ export function dedupHashesOf(
   for (let i = 0; i < count; i++) {
     const scoped = scopedKeyOf(body, i);
     if (scoped === null) continue;
-    if (isNew || holderOf(state, topicId, scoped, logTimeMs)?.msgId === msgIdOf(body, i))
+
+    // The row of a delayed job outlasts its window.
+    const isHolderIn = (group: string | null): boolean =>
+      holderOf(state, topicId, { key: scoped.key, group }, logTimeMs)?.msgId === msgIdOf(body, i);
+    if (isNew || isHolderIn(scoped.group) || isHolderIn(dedupJobOf(body, i) ?? scoped.group))
       hashes.push(scopedKeyHash(scoped));
   }
   return hashes;

@@ -37,7 +37,12 @@ export function progressOf(
   const checkpoint = offset < reached ? popped?.checkpointWith(offset) : undefined;
   if (checkpoint?.isHeld === true) return 'started';
   if (offset < queue.minOffset || queue.gaps.has(offset)) return 'ended';
-  if (offset >= reached)
-    return pop.removed.of({ group, topicId, queueId })?.has(offset) === true ? 'ended' : unlessExpired;
+  if (offset >= reached) return isRemoved({ pop }, group, job) ? 'ended' : unlessExpired;
   return checkpoint !== undefined || popped?.waiting.has(offset) === true ? unlessExpired : 'ended';
+}
+
+/** Whether a job was removed after it had entered its queue. */
+export function isRemoved({ pop }: Pick<ProgressSources, 'pop'>, group: string, job: JobKeyRow): boolean {
+  const { topicId, queueId, messageIndex, place } = job;
+  return messageIndex === null && pop.removed.of({ group, topicId, queueId })?.has(place) === true;
 }

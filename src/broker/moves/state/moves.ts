@@ -1,4 +1,3 @@
-import { dedupUntilOf } from '../../../protocol/dedup.ts';
 import type { ErrorCode } from '../../../protocol/errors.ts';
 import { MAX_PARCEL_JOBS } from '../../../protocol/operations/moves.ts';
 import type { AppliedEntry } from '../../../replica/types.ts';
@@ -122,7 +121,7 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
 
     // The job was acknowledged, so it is stored even if another one has its key, as can happen in a queue that was
     // spread.
-    const verdict = dedupUntilOf(batch.body, 0) === null ? null : jobKeys.judge(batch, hasRoom);
+    const verdict = jobKeys.follows(batch.body) ? jobKeys.judge(batch, hasRoom) : null;
     this.#takesKey = verdict === 'admit' || (verdict === 'drop' && this.#isReturned(batch.topicId));
     return verdict === 'TOO_MANY' ? verdict : 'admit';
   }

@@ -53,7 +53,7 @@ export interface BatchGuard {
 /** The guards of all features. */
 export class BatchGuards {
   readonly #guards: BatchGuard[] = [];
-  readonly #overriding: BatchGuard[] = [];
+  readonly #overriding: { readonly guard: BatchGuard; readonly property: string; readonly level: number }[] = [];
   readonly #featureLevel: () => number;
   readonly #ofMovedJobs: BatchGuard;
 
@@ -63,11 +63,11 @@ export class BatchGuards {
   }
 
   /**
-   * Adds a guard of feature level 10, whose messages may also have the properties of other guards. The one added first
-   * decides.
+   * Adds a guard whose messages may also have the properties of other guards. The one added first decides.
+   * @param level from which `property` selects it
    */
-  addOverriding(guard: BatchGuard): void {
-    this.#overriding.push(guard);
+  addOverriding(guard: BatchGuard, level: number, property: string = guard.property): void {
+    this.#overriding.push({ guard, property, level });
   }
 
   add(guard: BatchGuard): void {
@@ -84,11 +84,9 @@ export class BatchGuards {
       return { guard: this.#ofMovedJobs, value: batch };
     }
 
-    if (this.#featureLevel() >= LevelOf.jobKeys) {
-      for (const guard of this.#overriding) {
-        const value = findMessageProperty(batch, 0, guard.property);
-        if (value !== null) return hasTooManyMessages(batch, guard) ? null : { guard, value };
-      }
+    for (const { guard, property, level } of this.#overriding) {
+      const value = this.#featureLevel() >= level ? findMessageProperty(batch, 0, property) : null;
+      if (value !== null) return hasTooManyMessages(batch, guard) ? null : { guard, value };
     }
 
     let found: ReturnType<BatchGuards['of']> = null;

@@ -37,6 +37,7 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
   dedupKeyGet: [['Pub Topic:t'], ['Sub Topic:t']],
   sendUnique: [['Pub Topic:t']],
   sendJobs: [['Pub Topic:t']],
+  sendReplacing: [['Pub Topic:t']],
   sendRetries: [['Pub Topic:t']],
   jobState: [['Pub Topic:t'], ['Sub Topic:t']],
   jobRemove: [['Pub Topic:t', 'Sub Group:g']],

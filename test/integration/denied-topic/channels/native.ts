@@ -144,6 +144,7 @@ const CHANGES = {
   sendDeduplicated: sendOf(dedupKey),
   sendUnique: sendOf(dedupKey),
   sendJobs: sendOf((t) => [...dedupKey(t), [Property.dedupUntil, 'finished']]),
+  sendReplacing: sendOf((t) => [...dedupKey(t), [Property.dedupUntil, 'finished']]),
   sendRetries: sendOf((t) => [
     [Property.onlyGroup, t.group],
     [Property.retriedLetter, '0'],

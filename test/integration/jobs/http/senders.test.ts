@@ -22,6 +22,18 @@ scenario('a bulk keeps bodies and options, and its key stores it once', async ({
   expect((await http.call('GET videos/jobs?dedupKey=7')).json).toMatchObject({ msgId: jobs[1].msgId });
 });
 
+scenario('a job replaces the one with its key, but not under an Idempotency-Key', async ({ http, take }) => {
+  await http.call('POST videos/jobs?dedupKey=k&delayMs=365d', 'delayed');
+  expect(await http.call('POST videos/jobs?dedupKey=k&replace=true', 'single')).toMatchObject({ status: 201 });
+  const bulk = { jobs: [{ body: 'last', dedupKey: 'k', replace: true }] };
+  expect((await http.call('POST videos/bulk', bulk)).json.jobs).toMatchObject([{ duplicate: false }]);
+
+  expect(await http.call('POST videos/jobs?replace=true', 'no key')).toMatchObject({ status: 400 });
+  expect(await http.call('POST videos/jobs?replace=true', 'keyed', KEYED)).toMatchObject({ status: 400 });
+  expect(await http.call('POST videos/bulk', bulk, KEYED)).toMatchObject({ status: 400 });
+  expect(await take('max=9')).toMatchObject([{ body: 'last' }]);
+});
+
 scenario('a bulk with one wrong job stores none', async ({ videos, http }) => {
   const wrongOptions = [
     ...[

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { NonRetryableError } from '../../../../src/client/non-retryable-error.ts';
+import { Op } from '../../../../src/protocol/operations.ts';
 import { DAY_MS, inLab, range, unique } from './lab.ts';
 
 test.each([
@@ -75,4 +76,39 @@ test('a dead letter of the old group is retried, but never beside another job wi
     await queue.work(() => undefined);
     await queue.idle();
     expect(await queue.state(dead)).toMatchObject({ state: 'finished' });
+  }));
+
+test('a reminder keeps its key beyond its window, wherever it is, and is replaced once it has arrived', () =>
+  inLab(async ({ queue, move, mortal, sleep, delayed }) => {
+    const reminder = { dedupKey: 'k', delayMs: DAY_MS };
+    const { msgId } = await queue.add('old', reminder);
+    await sleep(360_000);
+    await expect(mortal((op) => op === Op.moveJobsOut).move('q', 'b')).rejects.toThrow();
+    await sleep(2_000);
+    expect(await queue.add('repeated', reminder)).toMatchObject({ duplicateOf: msgId, brokerName: 'b' });
+    await expect(queue.add('new', { ...reminder, replace: true })).rejects.toThrow('still delayed in broker group a');
+
+    const replaced = Promise.all(range(3).map((i) => queue.add(`new ${i}`, { ...reminder, replace: true })));
+    await move('b');
+    await replaced;
+    expect(await delayed()).toEqual([0, 1, 0]);
+    expect((await queue.get({ dedupKey: 'k' }))?.message.text()).toBe('new 2');
+  }));
+
+test('replacements around two moves leave the last job of each key', () =>
+  inLab(async ({ queue, move, delayed }) => {
+    let isOver = false;
+    const replacing = range(10).map(async (key) => {
+      for (;;) {
+        const { msgId } = await queue.add('x', { dedupKey: `k${key}`, delayMs: DAY_MS, replace: true });
+        if (isOver) return msgId;
+      }
+    });
+    await move('b');
+    await move('c');
+    isOver = true;
+
+    const last = await Promise.all(replacing);
+    expect(await delayed()).toEqual([0, 0, 10]);
+    expect((await queue.list({ state: 'delayed' })).jobs.map(({ msgId }) => msgId).sort()).toEqual(last.sort());
   }));

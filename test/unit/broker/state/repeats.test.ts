@@ -116,6 +116,7 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
   [Op.dedupKeyNewest]: 'reads',
   [Op.sendUnique]: 'repeatable',
   [Op.sendJobs]: 'repeatable',
+  [Op.sendReplacing]: 'repeatable',
   [Op.sendRetries]: 'repeatable',
   [Op.deadLetterRemove]: 'repeatable',
   [Op.jobState]: 'reads',

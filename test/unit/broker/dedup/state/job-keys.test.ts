@@ -1,15 +1,18 @@
 import fc from 'fast-check';
 import { describe, expect, onTestFinished, test } from 'vitest';
+import { largestShare } from '../../../../../src/base/fair-share.ts';
 import { atOnce, NO_LIMIT } from '../../../../../src/base/task.ts';
 import { emptyRow, JobKeyRows } from '../../../../../src/broker/dedup/state/job-key-rows.ts';
 import { NO_ROW } from '../../../../../src/broker/dedup/state/key-table.ts';
 import { StateLimits } from '../../../../../src/broker/limits.ts';
+import { encodeCommand } from '../../../../../src/broker/state/commands.ts';
 import { type DedupUntil, JOB_KEY_BOUND_MS } from '../../../../../src/protocol/dedup.ts';
 import { errorCodeOf } from '../../../../../src/protocol/errors.ts';
 import { DROPPED } from '../../../../../src/protocol/operations/send.ts';
 import { Op, type SendOp } from '../../../../../src/protocol/operations.ts';
 import { Property, type PropertyList } from '../../../../../src/protocol/properties.ts';
-import { BatchFlag } from '../../../../../src/protocol/record-batch.ts';
+import { BatchFlag, batchChecksum } from '../../../../../src/protocol/record-batch.ts';
+import { EntryType } from '../../../../../src/replica/types.ts';
 import { type BatchOptions, makeBatch } from '../../../../tools/support/fake-broker.ts';
 import { INVISIBLE_MS, PopBroker } from '../../../../tools/support/pop-broker.ts';
 import { deletedTopic, newTopic } from '../../../../tools/support/topic-requests.ts';
@@ -26,6 +29,7 @@ class Queue extends PopBroker {
   readonly client = this.session();
   /** The text of the last answer. */
   detail = '';
+  op: SendOp = Op.sendJobs;
   #ids = 0;
 
   /** Ids count the messages of all calls. @returns `stored`, `duplicate` or the code of an error */
@@ -33,7 +37,7 @@ class Queue extends PopBroker {
     const batch = makeBatch({ properties, idLow: this.#ids, ...more });
     this.#ids += properties.length;
     const request = { oneWay: false, replication: 0, parts: [{ topic, queueId: 0, sizeBytes: batch.length }] };
-    const requestId = this.request(this.client, Op.sendJobs, request, batch);
+    const requestId = this.request(this.client, this.op, request, batch);
     this.replica.settle();
     const [error, offset] = this.client.answers.get(requestId) as [number, number];
     this.detail = this.client.details.get(requestId) ?? '';
@@ -54,11 +58,50 @@ class Queue extends PopBroker {
   }
 }
 
-function limitTo(name: 'maxJobKeys' | 'maxCancelledMessagesSinceV10', limit: number): void {
+function limitTo(name: 'maxJobKeys' | 'maxCancelledMessagesSinceV10' | 'maxRemovedRuns', limit: number): void {
   const before = StateLimits[name];
   Object.assign(StateLimits, { [name]: limit });
   onTestFinished(() => void Object.assign(StateLimits, { [name]: before }));
 }
+
+describe('a replacing job', () => {
+  const LATER = { deferral: { flag: BatchFlag.delayMs, delay: DAY } };
+
+  test.each([
+    ['maxCancelledMessagesSinceV10', LATER, 'cancelled messages'],
+    ['maxRemovedRuns', {}, 'removed jobs'],
+  ] as const)('is refused at %s, and the old job stays', (limit, options, cause) => {
+    const queue = new Queue();
+    queue.op = Op.sendReplacing;
+    queue.add([keyed('k')], options);
+    limitTo(limit, 0);
+    expect([queue.add([keyed('k')]), queue.detail]).toEqual(['TOO_MANY', expect.stringContaining(cause)]);
+    expect(queue.holder('k')).toBe(idOf(0));
+  });
+
+  test('fits into the cancellations ten times a second, with a delay of a day', () => {
+    expect(largestShare(0, StateLimits.maxCancelledMessagesSinceV10)).toBeGreaterThan((10 * DAY) / 1_000);
+  });
+
+  test.each([
+    ['its batch', 0, 'stored'],
+    ['no other batch', 1, 'duplicate'],
+  ])('is announced for %s, also across a snapshot', (_, difference, expected) => {
+    const queue = new Queue();
+    queue.add([keyed('k')], LATER);
+    const checksum = batchChecksum(makeBatch({ properties: [keyed('k')], idLow: 1 }), 0) + difference;
+    queue.replica.propose(
+      EntryType.command,
+      0,
+      0,
+      0,
+      encodeCommand({ type: 'jobsReplace', checksum, mayRemoveQueued: 1 }),
+    );
+    queue.replica.settle();
+    queue.restart();
+    expect(queue.add([keyed('k')])).toBe(expected);
+  });
+});
 
 describe('a key that follows its job', () => {
   test.each([

@@ -48,6 +48,7 @@ class Group {
         },
         onRelocated: () => {},
         onGroupChanged: () => {},
+        onJobReplaced: () => {},
         onTopicChanged: () => {
           this.changes += 1;
         },

@@ -1,0 +1,182 @@
+import { describe, expect, test } from 'vitest';
+import { type AddOptions, type JobQueue, NonRetryableError } from '../../../src/index.ts';
+import { type Cluster, simulate } from './cluster.ts';
+
+const MINUTE_MS = 60_000;
+const DAY_MS = 24 * 60 * MINUTE_MS;
+const KEY = { dedupKey: 'k' };
+const REPLACING = { ...KEY, replace: true };
+const range = (length: number): number[] => Array.from({ length }, (_, i) => i);
+
+const withQueue = (run: (mails: JobQueue, cluster: Cluster) => Promise<void>): Promise<void> =>
+  simulate(1, ['a'], async (cluster) => {
+    const mails = cluster.client().jobs('mails');
+    await mails.create();
+    await run(mails, cluster);
+  });
+
+/** Starts a worker. @returns the bodies of its jobs */
+async function ranBy(mails: JobQueue): Promise<string[]> {
+  const ran: string[] = [];
+  await mails.work((job) => void ran.push(job.text()));
+  return ran;
+}
+
+describe.each<AddOptions>([{}, { dedupWindowMs: DAY_MS }, { dedupUntil: 'finished' }, { replace: true }])(
+  'a job that was added with %j',
+  (options) => {
+    test.each([
+      ['delayed', 'removed'],
+      ['waiting', 'removed'],
+      ['retrying', 'removed'],
+      ['inProgress', 'inProgress'],
+      ['deadLetter', 'deadLetter'],
+      ['finished', 'finished'],
+    ])('and is %s is %s after its replacement, which has the key', (before, after) =>
+      withQueue(async (mails, cluster) => {
+        const old = await mails.add('old', { ...KEY, ...options, delayMs: before === 'delayed' ? DAY_MS : 0 });
+        const gate = Promise.withResolvers<void>();
+        const handle = async (): Promise<void> => {
+          if (before === 'retrying') throw new Error('later');
+          if (before === 'deadLetter') throw new NonRetryableError('never');
+          if (before === 'inProgress') await gate.promise;
+        };
+        if (before !== 'waiting') await mails.work(handle, { retryBackoffBaseMs: 10 * MINUTE_MS, onError() {} });
+        await cluster.sleep(1_000);
+        expect(await mails.state(old)).toMatchObject({ state: before });
+
+        const { msgId, duplicate } = await mails.add('new', { ...REPLACING, delayMs: DAY_MS });
+        expect([duplicate, (await mails.state(old))?.state]).toEqual([false, after]);
+        expect(await mails.counts()).toMatchObject({ delayed: 1, waiting: 0, retrying: 0 });
+        expect(await mails.add('repeated', KEY)).toMatchObject({ duplicateOf: msgId });
+
+        await mails.remove(KEY);
+        expect(await mails.add('after the removal', KEY)).toMatchObject({ duplicate: false });
+        gate.resolve();
+      }),
+    );
+  },
+);
+
+test('of calls that are not awaited, and within a bulk, the last one wins', () =>
+  withQueue(async (mails, cluster) => {
+    const ran = await ranBy(mails);
+    const debounced = { replace: true, delayMs: 2_000 };
+    await Promise.all(range(40).map((i) => mails.add(`call ${i}`, { ...debounced, dedupKey: 'calls' })));
+    await mails.addMany(range(40).map((i) => ({ ...debounced, body: `bulk ${i}`, dedupKey: `bulk ${i % 2}` })));
+    await cluster.sleep(5_000);
+    expect(ran.sort()).toEqual(['bulk 38', 'bulk 39', 'call 39']);
+  }));
+
+test('a debounce keeps cancellations only for its delay', () =>
+  withQueue(async (mails, cluster) => {
+    for (const _ of range(200)) {
+      await mails.add('x', { ...REPLACING, delayMs: 2_000 });
+      await cluster.sleep(100);
+    }
+    const [{ cancelledMessages } = expect.unreachable()] = await cluster.client().admin().delayed();
+    expect(cancelledMessages).toBeGreaterThan(0);
+    expect(cancelledMessages).toBeLessThanOrEqual(20);
+  }));
+
+test('the next job of an ordering key starts when a retry before it is replaced, and its caller is told', () =>
+  withQueue(async (mails, cluster) => {
+    const ran: string[] = [];
+    const old = await mails.add('old', { ...KEY, orderingKey: 'a', keepResult: true });
+    await mails.add('next', { orderingKey: 'a' });
+    await mails.work(
+      (job) => {
+        ran.push(job.text());
+        if (job.text() === 'old') throw new Error('later');
+      },
+      { ordered: 'key', retryBackoffBaseMs: 10 * MINUTE_MS, onError() {} },
+    );
+    const outcome = mails.outcome(old);
+    await cluster.sleep(1_000);
+
+    await mails.add('new', { ...REPLACING, orderingKey: 'a', delayMs: DAY_MS });
+    await cluster.sleep(200);
+    expect(ran).toEqual(['old', 'next']);
+    expect((await outcome).state).not.toBe('finished');
+  }));
+
+test('a handler adds its successor under its own key', () =>
+  withQueue(async (mails, cluster) => {
+    let runs = 0;
+    const next = { ...REPLACING, delayMs: 100 };
+    await mails.work(async () => {
+      if (++runs < 4) await mails.add('x', next);
+    });
+    await mails.add('x', next);
+    await cluster.sleep(2_000);
+    expect(runs).toBe(4);
+  }));
+
+test('the retry of a dead letter does not replace a newer job', () =>
+  withQueue(async (mails) => {
+    const dead = await mails.add('old', REPLACING);
+    await mails.work(() => Promise.reject(new NonRetryableError('never')), { onError() {} });
+    await mails.idle();
+    const newer = await mails.add('new', { ...REPLACING, delayMs: DAY_MS });
+    await expect(mails.retry(dead)).rejects.toMatchObject({ code: 'KEY_TAKEN' });
+    expect(await mails.state(newer)).toMatchObject({ state: 'delayed' });
+  }));
+
+test('replace is refused where it cannot be obeyed', () =>
+  withQueue(async (mails, cluster) => {
+    const app = cluster.client();
+    const finishedBy = { dedupUntilFinishedBy: 'g', dedupWindowMs: 1 };
+    await expect(mails.add('x', { replace: true })).rejects.toThrow('replace needs a dedupKey');
+    await expect(mails.add('x', { ...KEY, replace: 'yes' as never })).rejects.toThrow('replace must be');
+    await expect(mails.add('x', { ...REPLACING, ...finishedBy })).rejects.toThrow('replace cannot be combined');
+
+    const message = { topic: 'mails', body: 'x', ...REPLACING };
+    const transactions = app.transactionProducer({ group: 'shop', checkLocalTransaction: () => 'rollback' });
+    await expect(app.producer().send(message)).rejects.toThrow('client.jobs(topic).add');
+    await expect(transactions.begin(message)).rejects.toThrow('outside of a transaction');
+    expect(await mails.counts()).toMatchObject({ waiting: 0 });
+  }));
+
+describe('without options', () => {
+  test('a delayed job keeps its key until it starts, so its handler can add a successor', () =>
+    withQueue(async (mails, cluster) => {
+      const { msgId } = await mails.add('first', { ...KEY, delayMs: 7 * MINUTE_MS });
+      await cluster.sleep(6 * MINUTE_MS);
+      cluster.kill('a');
+      cluster.start('a');
+      expect(await mails.add('at once', KEY)).toMatchObject({ duplicateOf: msgId });
+
+      await mails.work(() => mails.add('successor', { ...KEY, delayMs: DAY_MS }));
+      await cluster.sleep(2 * MINUTE_MS);
+      expect((await mails.get(KEY))?.message.text()).toBe('successor');
+    }));
+
+  test('a job with a short delay keeps its key for five minutes', () =>
+    withQueue(async (mails, cluster) => {
+      const ran = await ranBy(mails);
+      for (const minute of [0, 2, 4, 6]) {
+        await mails.add(`minute ${minute}`, { ...KEY, delayMs: 100 });
+        await cluster.sleep(2 * MINUTE_MS);
+      }
+      expect(ran).toEqual(['minute 0', 'minute 6']);
+    }));
+
+  // Within a second, the sweep finds the key of a job that was removed from its queue.
+  describe.each([0, 5_000])('%i ms after its removal', (afterMs) => {
+    test.each<[AddOptions, boolean]>([
+      [{ delayMs: DAY_MS }, true],
+      [{ delayMs: 1 }, true],
+      [{}, false],
+      [{ delayMs: DAY_MS, dedupWindowMs: MINUTE_MS }, false],
+    ])('the key of a job with %j is free: %s', (options, isFree) =>
+      withQueue(async (mails, cluster) => {
+        await mails.add('old', { ...KEY, ...options });
+        await cluster.sleep(100);
+        expect(await mails.remove(KEY)).toBe(true);
+        await cluster.sleep(afterMs);
+        expect(await mails.add('new', KEY)).toMatchObject({ duplicate: !isFree });
+        expect(await mails.add('repeated', KEY)).toMatchObject({ duplicate: true });
+      }),
+    );
+  });
+});
