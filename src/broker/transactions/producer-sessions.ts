@@ -112,18 +112,11 @@ export class ProducerSessions {
     return false;
   }
 
-  /**
-   * Whether an unanswered check says that the outcome is not known: a member can be asked, and none wants the broker to
-   * wait.
-   */
-  countsChecks(group: string, mayAsk: (session: Session) => boolean): boolean {
-    let canAsk = false;
-    for (const member of this.#byGroup.get(group) ?? []) {
-      if (!this.#isLive(member) || !mayAsk(member.session)) continue;
-      if (member.waitForOutcome) return false;
-      canAsk = true;
-    }
-    return canAsk;
+  /** Whether a member that can be asked has `waitForOutcome`. */
+  waitsForOutcomes(group: string, mayAsk: (session: Session) => boolean): boolean {
+    for (const member of this.#byGroup.get(group) ?? [])
+      if (member.waitForOutcome && this.#isLive(member) && mayAsk(member.session)) return true;
+    return false;
   }
 
   #isLive({ session, heardMs }: Member): boolean {

@@ -8,10 +8,15 @@ const UNIQUE_VIOLATION = '23505';
  * Runs `work` in an open transaction, and inserts a row before its first query. So the row shares the fate of that
  * query, even if a library commits the transaction early. The work's settings pass first, because PostgreSQL refuses
  * SET TRANSACTION after the insert. But its role and search path do not apply to the insert.
- * @returns false if the row's key exists; the transaction has then failed
+ * @param insert ends with a RETURNING clause
+ * @returns the pool's settings, for further statements; null if the row's key exists, and the transaction has failed
  * @throws another error of the insert, which also makes the queries of the work fail; else any error of the work
  */
-export async function insertBeforeWork(client: PostgresClient, insert: string, work: () => unknown): Promise<boolean> {
+export async function insertBeforeWork(
+  client: PostgresClient,
+  insert: string,
+  work: () => unknown,
+): Promise<PoolSettings | null> {
   const own = Object.getOwnPropertyDescriptor(client, 'query');
   const query = client.query.bind(client) as (...args: unknown[]) => Promise<unknown>;
   const ofPool = new PoolSettings(query);
@@ -25,7 +30,7 @@ export async function insertBeforeWork(client: PostgresClient, insert: string, w
     isInserted = !isWholeText;
     // The insert cannot go into the middle of a text. To name the level again after it is no error.
     if (isInserted && level !== undefined) ours = ours.then(() => query(`SET TRANSACTION ISOLATION LEVEL ${level}`));
-    ours = ours.then(() => (isWholeText ? ofPool.rememberBefore(statements) : ofPool.run(insert)));
+    ours = ours.then(() => (isWholeText ? ofPool.rememberBefore(statements) : ofPool.runAndRemember(insert)));
   };
   const intercepted = (...args: unknown[]): unknown => {
     // pg takes a text, an object with a text, or a cursor, which it returns in place of a promise.
@@ -44,11 +49,11 @@ export async function insertBeforeWork(client: PostgresClient, insert: string, w
   else client.query = own.value;
   try {
     await ours;
-    if (worked.status === 'fulfilled' && !isInserted) await ofPool.run(insert);
+    if (worked.status === 'fulfilled' && !isInserted) await ofPool.runAndRemember(insert);
   } catch (error) {
-    if (sqlStateOf(error) === UNIQUE_VIOLATION) return false;
+    if (sqlStateOf(error) === UNIQUE_VIOLATION) return null;
     throw error;
   }
   if (worked.status === 'rejected') throw worked.reason;
-  return true;
+  return ofPool;
 }

@@ -7,7 +7,10 @@ import { TABLE_WORDS } from './table-name.ts';
 
 /** The required methods of a PostgreSQL client. A `PoolClient` of pg has them. */
 export interface PostgresClient {
-  query(text: string, values?: unknown[]): Promise<{ readonly command: string; readonly rowCount: number | null }>;
+  query(
+    text: string,
+    values?: unknown[],
+  ): Promise<{ readonly command: string; readonly rowCount: number | null; readonly rows?: readonly unknown[] }>;
   /** Returns the client to its pool; with true, closes it instead. */
   release(destroy?: boolean): void;
   /** Optional: clients without it do not report a lost connection as an event. */
@@ -143,15 +146,20 @@ export class PostgresTransactions<C extends PostgresClient> {
     return rows;
   }
 
-  /** Runs a SELECT without BEGIN and COMMIT. @returns whether it has a row */
+  /** @returns whether a SELECT has a row */
   async finds(select: string, values: unknown[]): Promise<boolean> {
+    return (await this.select(select, values)).rowCount === 1;
+  }
+
+  /** Runs a SELECT without BEGIN and COMMIT. */
+  async select(select: string, values: unknown[]): ReturnType<PostgresClient['query']> {
     const client = await this.#connect();
     client.on?.('error', ignore);
     let broken = true;
     try {
-      const { rowCount } = await client.query(select, values);
+      const result = await client.query(select, values);
       broken = false;
-      return rowCount === 1;
+      return result;
     } finally {
       release(client, broken);
     }

@@ -2,7 +2,15 @@ import { LedgerError } from '../../protocol/errors.ts';
 import { sqliteText } from '../databases/literals.ts';
 import { NOW_S, type SqliteDatabase, type SqliteOptions, SqliteTransactions } from '../databases/sqlite.ts';
 import { quotedTableName } from '../databases/table-name.ts';
-import { CREATION_ID, creationRow, OUTCOMES_TABLE, type OutcomeStore } from './outcome-store.ts';
+import {
+  CREATION_ID,
+  creationRow,
+  NOTE_SUFFIX,
+  OUTCOMES_TABLE,
+  type OutcomeStore,
+  type Pass,
+  withPassed,
+} from './outcome-store.ts';
 
 /**
  * The store of a database producer whose work changes an SQLite file. As with SqliteMarks, the work must be
@@ -35,7 +43,7 @@ export class SqliteOutcomes<D extends SqliteDatabase> implements OutcomeStore<D>
     return this.#transactions.finds(select, CREATION_ID, String(timeMs / 1_000));
   }
 
-  commit(msgId: string, work: (database: D) => unknown): Promise<boolean> {
+  commit(msgId: string, work: (database: D) => unknown, ahead: () => readonly string[] = () => []): Promise<boolean> {
     const row = {
       insert: `INSERT INTO ${this.#table} (msg_id, outcome) VALUES (?, 'commit') ON CONFLICT DO NOTHING`,
       select: `SELECT 1 FROM ${this.#table} WHERE msg_id = ? AND outcome = 'commit'`,
@@ -44,7 +52,12 @@ export class SqliteOutcomes<D extends SqliteDatabase> implements OutcomeStore<D>
       // The producer finds the row, and sends the message.
       failedAfterCommit: (cause: unknown) => cause,
     };
-    return this.#transactions.commitWith(row, work);
+    if (ahead().length === 0) return this.#transactions.commitWith(row, work);
+
+    return this.#transactions.commitWith(row, (database) => {
+      database.exec(this.#insertNotes(msgId, ahead()));
+      return work(database);
+    });
   }
 
   async decide(msgId: string): Promise<'commit' | 'rollback'> {
@@ -54,8 +67,33 @@ export class SqliteOutcomes<D extends SqliteDatabase> implements OutcomeStore<D>
     return (await this.#transactions.change(upsert, msgId)) === 1 ? 'rollback' : 'commit';
   }
 
-  statement(msgId: string): string {
-    return `INSERT INTO ${this.#table} (msg_id, outcome) VALUES (${sqliteText(msgId)}, 'commit')`;
+  statement(msgId: string, ahead: readonly string[] = []): string {
+    const row = `${sqliteText(msgId)}, 'commit'`;
+    if (ahead.length === 0) return `INSERT INTO ${this.#table} (msg_id, outcome) VALUES (${row})`;
+    return `${this.#insertNotes(msgId, ahead)} UNION ALL SELECT ${row}`;
+  }
+
+  /**
+   * SQLite has one writer at a time, so the passed messages can only commit later. Each gets a row that names the
+   * note, because its producer may report first.
+   */
+  #insertNotes(msgId: string, ahead: readonly string[]): string {
+    const noteId = `${sqliteText(msgId)} || '${NOTE_SUFFIX}'`;
+    const note = `SELECT ${noteId}, group_concat(id, ' ') FROM passed GROUP BY NULL`;
+    const pointers = `SELECT id || ' behind ' || ${sqliteText(msgId)}, ${noteId} FROM passed`;
+    return `INSERT INTO ${this.#table} (msg_id, outcome) ${withPassed(this.#table, ahead.map(sqliteText))} ${note} UNION ALL ${pointers}`;
+  }
+
+  async passes(msgId: string): Promise<readonly Pass[]> {
+    const pointed = `SELECT outcome FROM ${this.#table} WHERE msg_id > ? AND msg_id < ?`;
+    const select = `SELECT json_group_object(msg_id, outcome) AS notes FROM ${this.#table} WHERE msg_id IN (SELECT ? UNION ${pointed})`;
+    const ids = [msgId + NOTE_SUFFIX, `${msgId} behind `, `${msgId} behind!`];
+    const { notes } = await this.#transactions.first<{ readonly notes: string }>(select, ...ids);
+
+    return Object.entries<string>(JSON.parse(notes)).map(([id, passed]) => ({
+      passing: id.slice(0, -NOTE_SUFFIX.length),
+      passed: passed.split(' '),
+    }));
   }
 
   has(msgId: string, outcome: 'commit' | 'rollback'): Promise<boolean> {

@@ -60,10 +60,12 @@ export function topicFindings({ transactions, throttled, stranded }: ClusterDiag
   return [...interrupted, ...unanswered, ...slowed];
 }
 
-function unansweredText({ topic, producerGroup, unanswered, discarded, hasProducer }: OpenTransactions): string {
+function unansweredText(open: OpenTransactions): string {
+  const { topic, producerGroup, unanswered, held = 0, discarded, hasProducer } = open;
   const sentences = [
     unanswered > 0 &&
       `The producer group ${producerGroup} has not ended ${counted(unanswered, 'transaction')}, so consumers of ${topic} do not get these messages.`,
+    held > 0 && `They hold up ${counted(held, 'committed message')} with the same ordering keys.`,
     discarded > 0 &&
       `The brokers have given up on ${counted(discarded, 'transaction')} of ${producerGroup} in ${topic}; the messages are in ${DISCARDED_HALF_MESSAGES_TOPIC}.`,
     hasProducer

@@ -18,7 +18,7 @@ export interface OpenTransaction extends TransactionName, TransactionCheckPush {
 /** The connected producers of one protocol. */
 export interface Producers {
   has(group: string, cluster: GatewayCluster): boolean;
-  /** The producers answer with an outcome, or not at all if they do not know it. The broker then asks again. */
+  /** The producers answer later, with requests of their own. */
   ask(transaction: OpenTransaction, cluster: GatewayCluster): void | Promise<void>;
 }
 

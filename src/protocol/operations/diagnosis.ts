@@ -40,6 +40,8 @@ const openTransactions = map({
   unanswered: u32,
   /** Age of the oldest one that has had a check. */
   oldestMs: optional(u53),
+  /** Committed messages that its undecided transactions have held up for long, or beyond their first check. */
+  held: optional(u32),
   /** Rolled back recently, after their last check. */
   discarded: u53,
   /** Whether a member of the producer group can be asked. */

@@ -102,9 +102,12 @@ export class TransactionBroker {
     return this.harness.ask(session, Op.producerHeartbeat, { group, leave });
   }
 
-  /** Connects a member that stays silent, so that the checks of the next 30 s count. */
-  silentMember(): void {
-    this.heartbeat(this.harness.session());
+  /** Answers the latest check of each open transaction with `unknown`, so that the next one counts. */
+  answerUnknown(): void {
+    for (const { transaction, messageId, producerGroup } of this.harness.machine.transactions.halfMessages.all()) {
+      const answer = { transaction, messageId, producerGroup, outcome: 'unknown', source: 'check' } as const;
+      this.harness.ask(this.session, Op.transactionEnd, answer);
+    }
   }
 
   checksOf(session: FakeSession): TransactionCheckPush[] {

@@ -52,7 +52,7 @@ describe('what the broker reports to its metrics', () => {
     expect(nextDueMs()).toBe(-1);
   });
 
-  test('transactions that nobody ended are counted when they are rolled back', () => {
+  test('transactions with an unknown outcome are counted when they are rolled back', () => {
     const broker = new TransactionBroker(
       {},
       { transactionCheckMax: 1, transactionCheckIntervalMs: 1_000, transactionTimeoutMs: 1_000 },
@@ -62,7 +62,7 @@ describe('what the broker reports to its metrics', () => {
     broker.end(broker.half(), 'rollback');
     broker.pass(1_000);
     expect(broker.harness.counted['discarded']).toBeUndefined();
-    broker.silentMember();
+    broker.answerUnknown();
     broker.pass(1_000);
     expect(broker.harness.counted['discarded']).toBe(2);
   });

@@ -6,7 +6,7 @@ import type { PageName, Pages } from '../../../src/dashboard/api/pages.ts';
 import { sourcesOf } from '../../../src/dashboard/sources.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import type { PopRequest, PopResponse } from '../../../src/protocol/operations/pops.ts';
-import { TRANSACTION_WAIT_MS } from '../../../src/protocol/operations/transactions.ts';
+import type { HalfDescription } from '../../../src/protocol/operations/transactions.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { tagHash } from '../../../src/protocol/tag-hash.ts';
 import { type BrokerHarness, makeBatch } from '../../tools/support/fake-broker.ts';
@@ -91,8 +91,11 @@ describe('transactions', () => {
     expect(await cause()).toContain('has not ended 1 transaction');
     for (let check = 0; check < 16; check++) pass(60_000);
     expect(await problems()).toEqual(only(/has not ended 1 transaction.*No producer/));
-    broker.replica.passTime(TRANSACTION_WAIT_MS);
-    for (let check = 0; check < 16; check++) pass(60_000);
+    const [open] = broker.ask(session, Op.transactionList, { producerGroup: '', after: -1, limit: 1 }).halves;
+    for (let check = 0; check < 16; check++) {
+      broker.ask(session, Op.transactionEnd, { ...(open as HalfDescription), outcome: 'unknown', source: 'check' });
+      pass(60_000);
+    }
     expect(await problems()).toEqual(only(/given up on 1 transaction of shop.*TRANS_CHECK_MAX_TIME_TOPIC/));
     pass(600_000);
     expect(await problems()).toEqual([]);

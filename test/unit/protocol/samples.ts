@@ -310,6 +310,8 @@ export const REQUESTS: { readonly [O in keyof Requests]: Requests[O] } = {
     producerGroup: 'p',
     outcomes: [true, false].map((commit) => ({ ...transaction, commit })),
   },
+  [Op.transactionJoin]: transaction,
+  [Op.transactionPass]: { ...transaction, passing: 'AB'.repeat(16), passed: ['CD'.repeat(16)] },
   [Op.transactionGet]: transaction,
   [Op.transactionList]: { producerGroup: '', after: -1, limit: 1_000 },
 };
@@ -574,6 +576,8 @@ export const RESPONSES: { readonly [O in Exclude<keyof Responses, SendOp>]: Resp
   [Op.transactionEnd]: { offset: -1 },
   [Op.producerHeartbeat]: {},
   [Op.transactionOutcomes]: { results: [0, 2 ** 40, 13, -1] },
+  [Op.transactionJoin]: { ahead: ['CD'.repeat(16)] },
+  [Op.transactionPass]: {},
   [Op.transactionGet]: half,
   [Op.transactionList]: { halves: [half], total: 2, logTimeMs: 9 },
 };

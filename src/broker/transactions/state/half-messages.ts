@@ -23,6 +23,12 @@ export interface HalfMessage {
   checks: number;
   /** Log time from which the next check counts, or the rollback after the last check is due. */
   nextCheckMs: number;
+  /** Of its ordering key. undefined if it has none, has a delay, or was stored below `LevelOf.keyLines`. */
+  keyHash?: number | undefined;
+  /** It has joined the line of its key (`key-lines.ts`). */
+  isInLine?: boolean;
+  /** It is committed, and waits for its turn in that line. */
+  isHeld?: boolean;
 }
 
 /**
@@ -34,7 +40,7 @@ export type PackedHalfMessages = [numbers: Uint8Array, producerGroups: string[],
 const COLUMNS = 10;
 const ID_CHARACTERS = 32;
 
-/** Half messages that wait for their outcome, oldest first. */
+/** Half messages that wait for their outcome or for their turn, oldest first. */
 export class HalfMessages implements PendingReferences {
   #byTransaction = new Map<number, HalfMessage>();
   #ofGroup = new Map<string, number>();
@@ -48,13 +54,13 @@ export class HalfMessages implements PendingReferences {
   }
 
   /** In the order of the log. */
-  all(): IterableIterator<HalfMessage> {
+  all(): MapIterator<HalfMessage> {
     return this.#byTransaction.values();
   }
 
-  /** Log time at which the oldest message that has had a check was stored; null if there is none. */
+  /** Log time at which the oldest message was stored that has had a check, or is held; null if there is none. */
   oldestCheckedMs(): number | null {
-    for (const half of this.all()) if (half.checks > 0) return half.storedMs;
+    for (const half of this.all()) if (half.checks > 0 || half.isHeld === true) return half.storedMs;
     return null;
   }
 
@@ -71,12 +77,13 @@ export class HalfMessages implements PendingReferences {
     return false;
   }
 
-  /**
-   * Whether the entry at a position has the bytes of an open transaction. A copy is not found by its number, so this
-   * may pass over all.
-   */
+  /** The message whose bytes the entry at a position has. A copy is not found by its number, so this may pass over all. */
+  at(position: number): HalfMessage | undefined {
+    return this.get(position) ?? this.all().find((half) => half.position === position);
+  }
+
   isOpenAt(position: number): boolean {
-    return this.#byTransaction.has(position) || [...this.all()].some((half) => half.position === position);
+    return this.at(position) !== undefined;
   }
 
   /**

@@ -79,15 +79,21 @@ export class Transactions implements Producers {
     const { producerGroup: topic, check, message } = open;
     const clients = this.#publishersOf(topic, cluster);
     const transactionId = formatTransactionId(open);
+    let isAsked = false;
     for (const client of this.#asked(clients, check)) {
       const half = await fitted(
         incoming(message, namespaceOf(client, topic)),
         client.settings?.userAgent?.language,
         COMMAND_BYTES,
       );
-      if (half !== null)
-        client.command({ case: 'recoverOrphanedTransactionCommand', value: { message: half, transactionId } });
+      if (half === null) continue;
+      client.command({ case: 'recoverOrphanedTransactionCommand', value: { message: half, transactionId } });
+      isAsked = true;
     }
+
+    // These clients say "unknown" by silence. An outcome that follows is not affected.
+    const unknown = { producerGroup: topic, outcome: 'unknown', source: 'check' } as const;
+    if (isAsked) await endTransaction(cluster.core, open, unknown, END_TIMEOUT_MS);
   }
 
   /** The client that sent the message may be gone, and not all that publish to its topic can look up outcomes. */

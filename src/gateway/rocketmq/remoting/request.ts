@@ -16,6 +16,7 @@ export interface RemotingRequest {
   readonly language: string;
   readonly version: number;
   readonly isOneWay: boolean;
+  readonly remark: string;
   readonly fields: Fields;
   /** A view of the received bytes. */
   readonly body: Buffer;

@@ -201,7 +201,7 @@ export class RemotingService {
   }
 
   #requestOf(
-    { code, language, version, flag, fields, body }: Frame,
+    { code, language, version, flag, remark, fields, body }: Frame,
     connection: RemotingConnection,
     cluster: GatewayCluster,
   ): RemotingRequest {
@@ -209,7 +209,7 @@ export class RemotingService {
     const brokerName =
       (hasShortNames && fields['n']) || fields['bname'] || fields['brokerName'] || this.#options.brokerName;
     const isOneWay = (flag & FrameFlag.oneWay) !== 0;
-    return { connection, cluster, brokerName, language, version, isOneWay, fields: new Fields(fields), body };
+    return { connection, cluster, brokerName, language, version, isOneWay, remark, fields: new Fields(fields), body };
   }
 }
 

@@ -117,10 +117,10 @@ export const SCENES: Readonly<Record<string, Scene>> = {
   'the last check': {
     minutes: 18,
     incidents: {
-      checksThrow: {
+      checksDoNotKnow: {
         alerts: ['TransactionsDiscarded', 'TransactionsUnanswered'],
         ends: ['TransactionsUnanswered'],
-        begin: transaction(fail),
+        begin: transaction(() => 'unknown'),
       },
     },
   },

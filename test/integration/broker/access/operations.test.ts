@@ -112,6 +112,8 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
   delayList: [['Get Cluster:*']],
   transactionEnd: [['Pub Topic:t']],
   transactionOutcomes: [['Pub Topic:t']],
+  transactionJoin: [['Pub Topic:t']],
+  transactionPass: [['Pub Topic:t']],
   transactionGet: [['Pub Topic:t']],
   transactionList: 'login',
   producerHeartbeat: 'login',

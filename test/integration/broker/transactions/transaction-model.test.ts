@@ -72,8 +72,8 @@ class Model {
 
   #step(next: Step): void {
     const { broker, sent } = this;
-    // Only this group has a member, so only its checks count.
-    broker.heartbeat(broker.session, 'g0');
+    // Otherwise no check but the first would count.
+    broker.answerUnknown();
     if (next.do === 'half') this.#begin(next);
     else if (next.do === 'pass') broker.pass(next.ms);
     else if (next.do === 'lead') broker.lead();

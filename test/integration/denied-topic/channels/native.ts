@@ -151,6 +151,8 @@ const CHANGES = {
   ]),
   delayCancel: changes((t) => ({ ...topic(t), id: t.id })),
   transactionEnd: changes(transaction),
+  transactionJoin: changes(transaction),
+  transactionPass: changes(transaction),
   transactionOutcomes: changes((t) => ({ ...transaction(t), outcomes: [{ ...transaction(t), commit: false }] })),
 
   jobRemove: changes((t) => ({ ...job(t), force: true })),

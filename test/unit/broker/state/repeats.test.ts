@@ -177,6 +177,8 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
   [Op.transactionEnd]: 'repeatable',
   [Op.producerHeartbeat]: 'reads',
   [Op.transactionOutcomes]: 'repeatable',
+  [Op.transactionJoin]: 'repeatable',
+  [Op.transactionPass]: 'repeatable',
   [Op.transactionGet]: 'reads',
   [Op.transactionList]: 'reads',
   [Op.messageQuery]: 'reads',

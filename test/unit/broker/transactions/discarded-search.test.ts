@@ -8,7 +8,7 @@ test('a transaction that was rolled back after the last check is found by its id
   const sent = [['a'], ['b', 'a'], ['c']].map((keys) => broker.sendHalf({ keys: [keys] }).messageId);
   broker.pass(6_000);
   broker.pass(59_000);
-  broker.silentMember();
+  broker.answerUnknown();
   broker.pass(1_000);
   // All are due at the same time, so the order in which they are discarded is undefined.
   const offsetOf = new Map(broker.visible(DISCARDED_HALF_MESSAGES_TOPIC).map(([offset, body]) => [body, offset]));

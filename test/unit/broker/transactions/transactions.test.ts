@@ -196,12 +196,14 @@ describe('checks', () => {
     broker.pass(1);
     expect(member.pushes).toEqual([{ transaction, messageId, producerGroup: GROUP, check: 1 }]);
     for (let check = 2; check <= 15; check++) {
+      broker.answerUnknown();
       broker.pass(59_999);
       broker.heartbeat(member);
       expect(member.pushes).toHaveLength(check - 1);
       broker.pass(1);
       expect(broker.checksOf(member).at(-1)?.check).toBe(check);
     }
+    broker.answerUnknown();
     broker.pass(59_999);
     broker.heartbeat(member);
     expect(broker.harness.machine.transactions.halfMessages.size).toBe(1);
@@ -220,6 +222,28 @@ describe('checks', () => {
       for (let check = 0; check < checks; check++) broker.pass(1_000);
     };
 
+    const answerChecks = (broker: TransactionBroker, checks: number): void => {
+      for (let check = 0; check < checks; check++) {
+        broker.answerUnknown();
+        broker.pass(1_000);
+      }
+    };
+
+    test('do not count while a connected member is silent, for however long', () => {
+      const broker = new TransactionBroker({}, settings);
+      const member = broker.harness.session();
+      const half = broker.half();
+      broker.heartbeat(member);
+      passChecks(broker, 1);
+      answerChecks(broker, 2);
+      broker.harness.replica.passTime(2 * TRANSACTION_WAIT_MS);
+      // A producer that reports "unknown" by itself has answered no check.
+      broker.end(half, 'unknown');
+      passChecks(broker, 3);
+      expect(broker.checksOf(member).map(({ check }) => check)).toEqual([1, 2, 3, 3, 3, 3]);
+      expect(broker.end(half, 'commit')).toBe(0);
+    });
+
     test('do not count without a producer, under any leader, and cost no entries', () => {
       const broker = new TransactionBroker({}, settings);
       const half = broker.half();
@@ -230,7 +254,7 @@ describe('checks', () => {
       expect(broker.harness.replica.appliedIndex()).toBe(index);
       const member = broker.harness.session();
       broker.heartbeat(member);
-      passChecks(broker, 2);
+      answerChecks(broker, 2);
       expect(broker.checksOf(member).map(({ check }) => check)).toEqual([1, 2, 3]);
       expect(broker.end(half, 'commit')).toBe(0);
     });
@@ -255,13 +279,13 @@ describe('checks', () => {
         broker.harness.ask(member, Op.producerHeartbeat, { group: GROUP, waitForOutcome: true });
       broker.half();
       heartbeat();
-      broker.silentMember();
-      passChecks(broker, 10);
+      broker.heartbeat(broker.harness.session());
+      answerChecks(broker, 10);
       expect(member.pushes).toHaveLength(5);
       broker.harness.replica.passTime(TRANSACTION_WAIT_MS - 20_000);
-      passChecks(broker, 9);
+      answerChecks(broker, 9);
       expect([...broker.harness.machine.transactions.halfMessages.all()]).toMatchObject([{ checks: 1 }]);
-      passChecks(broker, 3);
+      answerChecks(broker, 3);
       expect(broker.visible(DISCARDED_HALF_MESSAGES_TOPIC)).toEqual([[0, 1]]);
     });
   });
@@ -277,7 +301,9 @@ describe('checks', () => {
       broker.checksOf(member).map(({ transaction, check }) => [transaction, check]);
     broker.pass(1_000);
     expect(asked()).toEqual([[other.transaction, 1]]);
+    broker.answerUnknown();
     broker.pass(500);
+    broker.answerUnknown();
     broker.pass(500);
     expect(asked()).toEqual([
       [other.transaction, 1],
