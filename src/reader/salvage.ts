@@ -9,6 +9,7 @@ import { forEachEntry, newEntryView } from '../log/group-codec.ts';
 import { isResultsTopic, isRetryTopic } from '../protocol/names.ts';
 import { BatchFlag, batchDelay, batchFlags, DEFERRED_FLAGS } from '../protocol/record-batch.ts';
 import { type AppliedEntry, bringsMessages, EntryType } from '../replica/types.ts';
+import { heldMessages } from './held-messages.ts';
 import { type Gap, LogReplay, lastState, type ReplayHooks, stateAfter } from './log-replay.ts';
 import type { Unit } from './offline-state.ts';
 import type { LogSource, SourceGroup } from './source.ts';
@@ -25,8 +26,8 @@ type Found = Omit<FoundBatch, 'cursor'>;
 
 /**
  * Reads all messages that are left in a log, damaged or not. Where the state is known and the log is committed, they
- * are exactly those that consumers saw, and the delayed ones that still wait. All others are marked as uncertain. Half
- * messages count only with a commit. Retries are left out: their messages are in their first queue, too.
+ * are exactly those that consumers saw, and the delayed and held ones that still wait. All others are marked as
+ * uncertain. Half messages count only with a commit. Retries are left out: their messages are in their first queue, too.
  */
 export class Salvage {
   /** The first gaps, and the number of all. */
@@ -55,7 +56,8 @@ export class Salvage {
 
   /** Half messages without an outcome at the end of the log. */
   get openTransactions(): number {
-    return this.#last.transactions.halfMessages.size;
+    const { halfMessages, lines } = this.#last.transactions;
+    return halfMessages.size - lines.heldCount;
   }
 
   async *read(hooks: ReplayHooks = {}): AsyncGenerator<FoundBatch> {
@@ -76,6 +78,10 @@ export class Salvage {
         : this.#placed(group, units, replay.state))
         yield { ...found, shift, cursor: [1, group.header.position, at++] };
     }
+
+    let held = 0;
+    for await (const { found } of heldMessages(this.#last, this.batches, this.#isWanted))
+      if (found !== null) yield { ...found, cursor: [2, held++] };
   }
 
   readonly #isWanted = ({ name }: Pick<TopicState, 'name'>): boolean =>

@@ -24,6 +24,8 @@ export interface FoundBatch {
   readonly shift?: number;
   /** Consumers may never have seen the messages, or saw them at other offsets than the batch has. */
   readonly isUncertain?: boolean;
+  /** The message is committed, but waits behind a transaction of its ordering key, and has no offset yet. */
+  readonly isHeld?: boolean;
   /** Messages within these are deleted, although the batch has their bytes. */
   readonly gaps?: Gaps;
   /** The messages are delayed, and in no queue yet. */

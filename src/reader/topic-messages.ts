@@ -6,6 +6,7 @@ import type { Gaps } from '../broker/retention/gaps/state/gaps.ts';
 import type { BrokerStateMachine } from '../broker/state/state-machine.ts';
 import type { QueueState, TopicState } from '../broker/topics/state/topics.ts';
 import { BLOCK_BYTES } from '../log/layout.ts';
+import { heldMessages } from './held-messages.ts';
 import { LogReplay, lastState, newestSnapshot, type ReplayHooks } from './log-replay.ts';
 import { savedState } from './offline-state.ts';
 import type { LogSource } from './source.ts';
@@ -80,9 +81,13 @@ export class TopicMessages {
     return new LogReplay(this.#source, { from: await newestSnapshot(this.#source, lastIndex), lastIndex }).run();
   });
 
-  /** The delayed messages that still wait in finalState(), in the order in which they began to wait. */
+  /** The held messages of finalState(), and then its delayed ones, in the order in which they began to wait. */
   async *waiting(hooks: ReplayHooks = {}): AsyncGenerator<FoundBatch> {
     const state = await this.finalState();
+    let held = 0;
+    for await (const { found } of heldMessages(state, this.batches, this.#isWanted))
+      if (found !== null) yield { ...found, cursor: [0, held++] };
+
     const waiting = new WaitingMessages(state, this.batches, this.#isWanted);
     if (waiting.isEmpty) return;
     // A trim first copies the waiting messages to the head of the log.

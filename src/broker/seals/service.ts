@@ -1,7 +1,8 @@
 import { sleep } from '../../io/waits.ts';
-import type { ErrorCode } from '../../protocol/errors.ts';
+import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
 import { SEAL_MS } from '../../protocol/operations/seals.ts';
 import type { RequestBody } from '../../protocol/operations.ts';
+import { formatTransactionId } from '../../protocol/transaction-id.ts';
 import type { Answer } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import type { Deadline } from '../deadlines.ts';
@@ -11,6 +12,7 @@ import { change } from '../proposals/changes.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { changeOfRecord, versionAfter } from '../topics/state/topic-records.ts';
 import { recordOf } from '../topics/state/topics.ts';
+import type { HalfMessage } from '../transactions/state/half-messages.ts';
 
 const CHECK_MS = 500;
 /** The decider waits first, and then the other broker groups, all within SEAL_MS. */
@@ -34,7 +36,11 @@ export class SealService implements Deadline, Lifecycle {
 
   seal({ topic, topicId: incarnation, version, purpose }: RequestBody<'topicSeal'>): Answer<'topicSeal'> {
     return change({
-      command: { type: 'topicSeal', name: topic, incarnation, version, purpose, isLenient: false },
+      command: () => {
+        // These will hardly end in time, and a seal in vain stops the topic's keyed sends for SEAL_MS.
+        this.#refuseKeyed(this.#openIn(this.#idOf(topic)).filter(({ checks }) => checks > 0));
+        return { type: 'topicSeal', name: topic, incarnation, version, purpose, isLenient: false };
+      },
       logged: ['topic seal', { topic, version, purpose }],
       subject: { topic },
       cause: (code) => this.#causeOf(code, topic, version),
@@ -47,21 +53,41 @@ export class SealService implements Deadline, Lifecycle {
 
   /**
    * A later commit would place its message in its key's old queue, but behind the seal.
-   * @returns the producers that take too long
+   * @returns the producers that take too long @throws as #refuseKeyed()
    */
   async #awaitTransactions(topicId: number): Promise<string[]> {
     const { clock, state } = this.#context;
     const { halfMessages } = state.transactions;
     const endMs = clock.monotonicMs() + TRANSACTIONS_MS;
 
-    let open = [...halfMessages.all()].filter((half) => half.topicId === topicId);
+    let open = this.#openIn(topicId);
     while (open.length > 0 && clock.monotonicMs() < endMs) {
       await sleep(clock, TRANSACTIONS_CHECK_MS);
       open = open.filter(({ transaction }) => halfMessages.get(transaction) !== undefined);
     }
+    this.#refuseKeyed(open);
 
     const groups = [...new Set(open.map(({ producerGroup }) => producerGroup))];
     return groups.slice(0, MAX_NAMED_GROUPS).map((group) => `producer group ${group} (open transaction)`);
+  }
+
+  #openIn(topicId: number): HalfMessage[] {
+    return [...this.#context.state.transactions.halfMessages.all()].filter((half) => half.topicId === topicId);
+  }
+
+  /**
+   * The line of a key stays in its old queue, so later messages would overtake it. A message that is in no line yet may
+   * still join one.
+   * @throws LedgerError IN_PROGRESS
+   */
+  #refuseKeyed(open: readonly HalfMessage[]): void {
+    const { brokerName, transactions } = this.#context.state;
+    const keyed = open.find(({ keyHash }) => keyHash !== undefined);
+    if (keyed === undefined) return;
+
+    const first = transactions.lines.firstFor(keyed);
+    const cause = `transaction ${formatTransactionId({ ...first, brokerName })} of producer group ${first.producerGroup} has an ordering key, and is still open`;
+    throw new LedgerError('IN_PROGRESS', `${cause}: let it end, or decide it with \`ledgermq transaction\``);
   }
 
   #idOf(topic: string): number {

@@ -22,7 +22,7 @@ export function registerReplay(archive: Command, context: Context): void {
       'create that topic with the archived definition, retention, schedules and limits; it can be read when the replay is complete',
     )
     .option('--groups', 'with --create: consumer groups continue where they were')
-    .option('--waiting', 'also schedule the delayed messages that were not due yet')
+    .option('--waiting', 'also the messages that were not due yet, or were held up by an open transaction')
     .option(
       '--waiting-since <time>',
       'like --waiting, but only those that were sent at or after this time',

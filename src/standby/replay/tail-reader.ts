@@ -4,7 +4,9 @@ import { placeOf } from '../../broker/pop/state/pop-queue.ts';
 import { BROADCAST_PREFIX } from '../../broker/retention/backlog/state/backlogs.ts';
 import type { BrokerStateMachine } from '../../broker/state/state-machine.ts';
 import { type QueueState, queueKey, type TopicState } from '../../broker/topics/state/topics.ts';
+import type { HalfMessage } from '../../broker/transactions/state/half-messages.ts';
 import { dlqTopicOf, isDlqTopic } from '../../protocol/names.ts';
+import { heldMessages } from '../../reader/held-messages.ts';
 import type { Unit } from '../../reader/offline-state.ts';
 import type { SourceGroup } from '../../reader/source.ts';
 import { type FoundBatch, referenceOf, StoredBatches } from '../../reader/stored-batches.ts';
@@ -73,16 +75,24 @@ export class TailReader {
       }
     }
 
-    for (const { position, topicId } of state.transactions.halfMessages.all()) {
-      const topic = state.topics.withId(topicId)?.name;
-      if (topic !== undefined && position >= point.endPosition) yield { kind: 'uncommitted', topic, count: 1 };
+    // The site that serves has the transactions from before the fork, and asks their producers.
+    const isLost = ({ transaction }: HalfMessage): boolean => transaction >= point.endPosition;
+    for await (const { half, topic, found } of heldMessages(state, this.#batches, isOfUsers)) {
+      if (!isLost(half)) yield { kind: 'older', topic, count: 1 };
+      else if (found === null) yield { kind: 'unreadable', topic, count: 1 };
+      else yield { kind: 'batch', topic, found: { ...found, cursor: [] } };
+    }
+
+    for (const half of state.transactions.halfMessages.all()) {
+      const topic = state.topics.withId(half.topicId)?.name;
+      if (topic !== undefined && isLost(half) && half.isHeld !== true) yield { kind: 'uncommitted', topic, count: 1 };
     }
   }
 
   /**
    * The consumer groups that must get a message again: all, except for workers that have finished it. A stream is a
    * record that further readers may need, so it gets all its messages.
-   * @param offset null: the message is delayed
+   * @param offset null: the message is delayed or held
    * @param addressee the only group for which it was meant
    */
   recipientsOf(name: string, queueId: number, offset: number | null, addressee = EVERY_GROUP): readonly string[] {

@@ -1,8 +1,11 @@
+import { DatabaseSync } from 'node:sqlite';
 import { expect, test } from 'vitest';
 import { TailReplay, type TailReplayOptions } from '../../../src/cli/standby/tail-replay.ts';
 import type { LedgerClient } from '../../../src/client/ledger-client.ts';
 import { NonRetryableError } from '../../../src/client/non-retryable-error.ts';
 import { openCore } from '../../../src/client/open-core.ts';
+import type { PrepareMessage } from '../../../src/client/transactions/database-producer.ts';
+import { SqliteOutcomes } from '../../../src/client/transactions/sqlite-outcomes.ts';
 import type { Io } from '../../../src/io/io.ts';
 import { sleep } from '../../../src/io/waits.ts';
 import { lastFork } from '../../../src/standby/operating/forks.ts';
@@ -102,6 +105,24 @@ test('a replay sends the jobs that had not finished, and no others', async () =>
   expect(await handledAt(world, 'west')).toEqual(['dead', 'due', 'retrying', 'waiting']);
   await world.pass(60_000);
   expect(await handledAt(world, 'west')).toEqual(['delayed']);
+});
+
+test('a committed job is replayed although an open transaction held it up', async () => {
+  using world = await afterLosing(async (client, io) => {
+    using database = new DatabaseSync(':memory:');
+    const store = new SqliteOutcomes(database, { clock: io.clock });
+    const producer = client.databaseProducer({ group: 'shop', store, deliveryTimeoutMs: 1_000 });
+    const message = (body: string) => ({ topic: 'mails', orderingKey: 'ann', body });
+    const hangAfterCommit = async (prepare: PrepareMessage): Promise<never> => {
+      database.exec(await prepare(message('open'), { checkImmunityTimeInSeconds: 600 }));
+      return new Promise(() => undefined);
+    };
+    void producer.sendInOwnTransaction(hangAfterCommit);
+    await sleep(io.clock, 500);
+    expect(await producer.sendInTransaction(message('held'), () => undefined)).toMatchObject({ offset: null });
+  });
+  expect(await world.run('west', replaying())).toEqual({ mails: { sent: 1, uncommitted: 1 } });
+  expect(await handledAt(world, 'west')).toEqual(['held']);
 });
 
 test('a job that one group of workers had finished reaches only the other one', async () => {

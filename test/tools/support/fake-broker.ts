@@ -40,6 +40,8 @@ export interface BatchOptions {
   readonly keys?: readonly (readonly string[])[];
   /** Properties of each message; default none. */
   readonly properties?: readonly PropertyList[];
+  /** Of all messages. */
+  readonly orderingKey?: string;
   readonly idHigh?: Uint8Array;
   readonly idLow?: number;
   readonly bodyBytes?: number;
@@ -68,6 +70,7 @@ export function makeBatch(options: BatchOptions = {}): Uint8Array {
     bornTimeMs: 1_700_000_000_000,
     tag: tags?.[i],
     keys: keys?.[i],
+    shardingKey: options.orderingKey,
     properties:
       options.half === undefined
         ? properties?.[i]

@@ -85,6 +85,16 @@ export class TransactionBroker {
     return typeof answer === 'string' ? answer : (answer as Responses[typeof Op.transactionEnd]).offset;
   }
 
+  /** @returns the response, or the error code */
+  join({ transaction, messageId }: Half): unknown {
+    return this.harness.ask(this.session, Op.transactionJoin, { transaction, messageId });
+  }
+
+  /** @param passed ids of messages that are ahead in its line */
+  overtake({ transaction, messageId }: Half, passed: readonly string[]): void {
+    this.harness.ask(this.session, Op.transactionPass, { transaction, messageId, passing: messageId, passed });
+  }
+
   /**
    * Sends outcomes in one request.
    * @returns for each the offset or the error code; or the code with which the request was refused
