@@ -17,7 +17,7 @@ const MIN_SEGMENT_BYTES = 16 * MIB;
  * deduplication keys make that a hundredth of the chart's volume. With twice as many segments, those snapshots would
  * take the other half.
  * The rule allows for snapshots of a third of a segment. A snapshot takes about 40 bytes for each deduplication key and
- * each job that waits for a retry or for other jobs, 64 for a job with `dedupUntil`, and 120 for an open transaction.
+ * each job that waits for a retry or for other jobs, 64 for a job with a `dedupKey`, and 120 for an open transaction.
  */
 const SEGMENTS_PER_VOLUME = 32;
 
