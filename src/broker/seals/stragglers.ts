@@ -1,4 +1,5 @@
 import type { BrokerContext } from '../context.ts';
+import type { Key } from '../pop/by-key/key.ts';
 import { KeyIndex } from '../pop/by-key/key-index.ts';
 import { type QueueState, queueKey, type TopicState } from '../topics/state/topics.ts';
 import { filterOf, type KeyFilter, MAX_FILTER_KEYS } from './state/key-filter.ts';
@@ -19,10 +20,13 @@ export function unfinishedQueues({ groups }: State, topic: TopicState, { ends }:
 /**
  * The *stragglers* of a seal are the keys that still have unfinished messages before it, such as a retry that waits for
  * an hour. They only become fewer, so an outdated filter is safe to use.
+ *
+ * Without an order, a job that waits for other jobs does not count: one of those may have its key, and stand behind the
+ * seal. When it starts, its key can exceed a limit until the next filter.
  * @returns null if they are too many, or not all known: only pops that look at keys read them
  */
 export function stragglersIn(
-  { pop }: State,
+  { observations, state: { pop } }: BrokerContext,
   queues: readonly QueueState[],
   { ends }: Seal,
   group: string,
@@ -35,7 +39,14 @@ export function stragglersIn(
     if (popped === undefined || index?.knowsStarted !== true || (index.unread(1)[0] ?? gaps.skip(popped.cursor)) < end)
       return null;
 
-    for (const [hash, key] of index.keys) if (key.first < end && hashes.push(hash) > MAX_FILTER_KEYS) return null;
+    const counts = (offset: number): boolean => {
+      const checkpoint = popped.checkpointWith(offset);
+      return !(checkpoint && (checkpoint.isSleeping || observations.attempts.dependent.has(checkpoint)));
+    };
+    const isStraggler = ({ first, line, started }: Key): boolean =>
+      first < end &&
+      (index.rule.isOrdered || line.head < end || started.all.some((offset) => offset < end && counts(offset)));
+    for (const [hash, key] of index.keys) if (isStraggler(key) && hashes.push(hash) > MAX_FILTER_KEYS) return null;
   }
   return filterOf(hashes);
 }

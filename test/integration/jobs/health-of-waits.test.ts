@@ -54,17 +54,19 @@ test.each(READERS)('%s is healthy in its new broker group while the old one work
   }),
 );
 
-test('a long wait at a seal is not blamed on a limit', () =>
+test('a long wait at a seal is a trouble, also in a quiet queue, and its cause names the oldest job', () =>
   inLab(1, async (lab) => {
     await lab.app.admin().createTopic(topic, { queues: 1 }, ['a']);
     const jobs = lab.app.jobs(topic);
     await jobs.work(() => lab.sleep(20_000), { ordered: true });
     await jobs.addMany(range(120).map(() => ({ body: '', orderingKey: 'k' })));
     await lab.move(topic, 'b');
-    for (const _ of range(32)) await Promise.all([jobs.add('', { orderingKey: 'k' }), lab.sleep(60_000)]);
+    await jobs.add('', { orderingKey: 'k' });
+    await lab.sleep(32 * 60_000);
 
     const { queues } = await lab.ask('b', Op.jobQueueHealth, { from: '', countsDelayed: false });
     expect(queues).toMatchObject([{ trouble: { kind: 'limited', exactKind: 'sealed' } }]);
+    expect(await lab.explain(topic, ['a', 'b'])).toMatch(/offset 9\d of the queue calls a\/0.*group end-wait calls/);
   }));
 
 test.each([

@@ -45,6 +45,7 @@ class Sleeper implements SleepingJob {
   /** There was no room for all its parts. The last one usually ends last, and the others are watched then. */
   watchesOnlyLast = false;
   hasWaited = false;
+  hasPartInOwnTopic = false;
   /** Number of ended parts that its note is known to have, and the log time since which there are more. */
   noted = 0;
   unnotedSinceMs: number | null = null;
@@ -123,6 +124,8 @@ export class Sleepers {
     const stored = state.topics.queue(topicId, queueId);
     const popped = state.pop.queue(group, topicId, queueId);
     const nowMs = replica.logTimeMs();
+    this.#letPartsPassSeal(sleeper);
+
     // With order by key, an unfinished part with the job's own key is behind it, and would never run. The look reports
     // that.
     const next = KeyIndex.of(popped)?.rule.isOrdered === true ? watch?.next : undefined;
@@ -136,6 +139,11 @@ export class Sleepers {
       if (isDue) void this.#wakeUnlessNoted(sleeper, stored.topic, watch.ended);
     } else if (this.#parts.watches.aheadOfWatched.has(checkpoint))
       this.#checkBlocking(sleeper, stored.topic.name, nowMs);
+  }
+
+  /** See `../../seals/order-by-key.ts`. */
+  #letPartsPassSeal({ hasPartInOwnTopic, queue: { group, topicId } }: Sleeper): void {
+    if (hasPartInOwnTopic) this.#parts.context.state.seals.before(group, topicId)?.byKey.add(group);
   }
 
   /**
@@ -231,8 +239,12 @@ export class Sleepers {
     sleeper.queuedMs = message.logTimeMs;
     sleeper.expiresAtMs = expiryOf(message);
 
-    const { pool } = this.#parts;
+    const { context, pool } = this.#parts;
     const parts = partsOf(textOf(message, Property.after) ?? undefined, sleeper.queue.group);
+    const ownTopic = context.state.topics.withId(sleeper.queue.topicId)?.name;
+    sleeper.hasPartInOwnTopic = parts.some(({ topic }) => topic === ownTopic);
+    this.#letPartsPassSeal(sleeper);
+
     const isRest = sleeper.watchesOnlyLast;
     const hasRoom = pool.hasRoom(parts, isRest ? 'rest' : 'advance');
     if (parts.length === 0 || (isRest && !hasRoom)) {

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { type Handle, inLab, type Lab, range } from './lab.ts';
+import { GROUPS, type Handle, inLab, type Lab, range } from './lab.ts';
 
 const topic = 'orders';
 const group = topic;
@@ -133,15 +133,75 @@ test('sends that are held for a batch in doubt at a dead broker group go on when
     expect((await sendAll()).map(({ status }) => status)).toContain('fulfilled');
   }));
 
-test('a job before a seal gets its delayed part, which arrives behind the seal', () =>
+const CHANGES: Record<string, (lab: Lab) => Promise<unknown>> = {
+  'more queues': grow,
+  'a further broker group': ({ topics }) => topics.update(topic, { queues: 2 }, ['b']),
+  'a move': ({ topics }) => topics.move(topic, 'b'),
+  'a drain and new leaders': async (lab) => {
+    await lab.topics.drain('a');
+    await lab.sleep(6_000);
+    await Promise.all(GROUPS.map((brokerName) => lab.restart(brokerName)));
+  },
+};
+
+describe.each(['key', true] as const)(
+  'with `ordered: %s`, an older job gets its delayed part from behind the seal',
+  (ordered) => {
+    test.each(Object.entries(CHANGES))('of %s', (_, change) =>
+      inLab(6, async (lab) => {
+        await lab.app.admin().createTopic(topic, { queues: 2 }, ['a']);
+        const jobs = lab.app.jobs(topic);
+        const handled: string[] = [];
+        await jobs.work((job) => void handled.push(job.text()), { ordered });
+        const part = await jobs.add('part', { orderingKey: 'o-1', delayMs: 20_000, keepResult: 'state' });
+        await jobs.add('whole', { orderingKey: 'o-2', after: [part] });
+
+        await change(lab);
+        await jobs.add('newer', { orderingKey: 'o-2' });
+        await lab.until(() => handled.length === 3);
+        expect(handled).toEqual(['part', 'whole', 'newer']);
+      }),
+    );
+  },
+);
+
+test("with a limit for keys, two older jobs get delayed parts that have each other's key", () =>
   inLab(6, async (lab) => {
-    await lab.app.admin().createTopic(topic, { queues: 2 }, ['a', 'b']);
+    await lab.app.admin().createTopic(topic, { queues: 2 }, ['a']);
     const jobs = lab.app.jobs(topic);
     const handled: string[] = [];
-    await jobs.work((job) => void handled.push(job.text()), { ordered: 'key' });
+    await jobs.limit({ perKey: { concurrency: 1 } });
+    await jobs.work((job) => void handled.push(job.text()));
+    for (const at of range(2)) {
+      const part = await jobs.add('part', { orderingKey: `o-${at}`, delayMs: 5_000, keepResult: 'state' });
+      await jobs.add('whole', { orderingKey: `o-${1 - at}`, after: [part] });
+    }
+
+    await grow(lab);
+    await lab.until(() => handled.length === 4, 15_000);
+    expect(handled.filter((text) => text === 'whole')).toHaveLength(2);
+  }));
+
+test('order by queue applies again once such a job has ended', () =>
+  inLab(6, async (lab) => {
+    await lab.app.admin().createTopic(topic, { queues: 2 }, ['a']);
+    const jobs = lab.app.jobs(topic);
+    const seen = { running: 0, most: 0, ended: 0 };
+    const handler = async () => {
+      seen.most = Math.max(seen.most, ++seen.running);
+      await lab.sleep(50);
+      seen.running--;
+      seen.ended++;
+    };
+    await jobs.work(handler, { ordered: true });
     const part = await jobs.add('part', { orderingKey: 'o-1', delayMs: 5_000, keepResult: 'state' });
     await jobs.add('whole', { orderingKey: 'o-2', after: [part] });
     await grow(lab);
-    await lab.until(() => handled.length === 2, 15_000);
-    expect(handled).toEqual(['part', 'whole']);
+    await lab.until(() => seen.ended === 2);
+    await lab.sleep(1_000);
+
+    const queue = { topic, brokerName: 'a', queueId: 0 };
+    await lab.app.producer().sendBatch(range(10).map(() => ({ topic, queue, body: 'x' })));
+    await lab.until(() => seen.ended === 12);
+    expect(seen.most).toBe(1);
   }));
