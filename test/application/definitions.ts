@@ -1,25 +1,34 @@
 import type { PermissionEntry } from '../../src/index.ts';
-import { BROKER_GROUPS, DESERTED, QUEUES, type Queue } from './queues.ts';
+import { BROKER_GROUPS, DESERTED, type Queue } from './queues.ts';
 import { ORDERS, READERS } from './streams/readers.ts';
 import { REMINDERS } from './streams/waiting-retries.ts';
 
-const names = QUEUES.map(({ name }) => name);
-const replies = QUEUES.filter(({ kind }) => kind === 'mails').map(({ name }) => `${name}-replies`);
-const topics = [...names, ORDERS, REMINDERS];
-const groups = [...names, REMINDERS, ...new Set(READERS.map(({ group }) => group))];
 const allow = (actions: readonly string[], kind: 'Topic' | 'Group', all: readonly string[]): PermissionEntry[] =>
   all.map((name) => ({ resource: `${kind}:${name}`, actions }));
 
-/** Each user has what docs/operations/security.md asks for its work, and no more. */
-const PERMISSIONS = {
-  web: [...allow(['Pub'], 'Topic', topics), ...allow(['Get'], 'Group', names), ...allow(['Sub'], 'Topic', replies)],
-  webhook: allow(['Pub'], 'Topic', [...names, DESERTED]),
-  worker: [...allow(['Sub'], 'Topic', topics), ...allow(['Sub'], 'Group', groups), ...allow(['Pub'], 'Topic', replies)],
-  operator: [...allow(['Pub', 'Sub'], 'Topic', [...names, REMINDERS]), ...allow(['Sub', 'Update'], 'Group', groups)],
-};
+const repliesOf = (queues: readonly Queue[]): string[] =>
+  queues.filter(({ kind }) => kind === 'mails').map(({ name }) => `${name}-replies`);
 
-export type User = keyof typeof PERMISSIONS;
-export const USERS = Object.keys(PERMISSIONS) as User[];
+export const USERS = ['web', 'webhook', 'worker', 'operator'] as const;
+export type User = (typeof USERS)[number];
+
+/** Each user has what docs/operations/security.md asks for its work, and no more. */
+function permissionsOf(queues: readonly Queue[]): Record<User, PermissionEntry[]> {
+  const names = queues.map(({ name }) => name);
+  const replies = repliesOf(queues);
+  const topics = [...names, ORDERS, REMINDERS];
+  const groups = [...names, REMINDERS, ...new Set(READERS.map(({ group }) => group))];
+  return {
+    web: [...allow(['Pub'], 'Topic', topics), ...allow(['Get'], 'Group', names), ...allow(['Sub'], 'Topic', replies)],
+    webhook: allow(['Pub'], 'Topic', [...names, DESERTED]),
+    worker: [
+      ...allow(['Sub'], 'Topic', topics),
+      ...allow(['Sub'], 'Group', groups),
+      ...allow(['Pub'], 'Topic', replies),
+    ],
+    operator: [...allow(['Pub', 'Sub'], 'Topic', [...names, REMINDERS]), ...allow(['Sub', 'Update'], 'Group', groups)],
+  };
+}
 
 interface Topic {
   readonly name: string;
@@ -35,14 +44,14 @@ function topicOf({ name, isSpread, priorities }: Queue): Topic {
 }
 
 /** The file for `ledgermq definitions apply`. */
-export const DEFINITIONS = {
+export const definitionsOf = (queues: readonly Queue[]) => ({
   topics: [
-    ...QUEUES.map(topicOf),
-    ...[...replies, ORDERS, REMINDERS, DESERTED].map((name): Topic => ({ name, queues: inEachGroup(2) })),
+    ...queues.map(topicOf),
+    ...[...repliesOf(queues), ORDERS, REMINDERS, DESERTED].map((name): Topic => ({ name, queues: inEachGroup(2) })),
   ],
-  jobQueues: [...names, DESERTED].map((topic) => ({ topic })),
-  groupLimits: QUEUES.flatMap(({ name, isSpread, limit }) =>
+  jobQueues: [...queues.map(({ name }) => name), DESERTED].map((topic) => ({ topic })),
+  groupLimits: queues.flatMap(({ name, isSpread, limit }) =>
     limit === undefined ? [] : { group: name, topic: name, ...limit(isSpread ? BROKER_GROUPS.length : 1) },
   ),
-  users: USERS.map((name) => ({ name, passwordFile: `${name}.password`, permissions: PERMISSIONS[name] })),
-};
+  users: USERS.map((name) => ({ name, passwordFile: `${name}.password`, permissions: permissionsOf(queues)[name] })),
+});

@@ -9,7 +9,7 @@ import type { Application } from './application.ts';
 import { eachJobMeetsItsFate, noJobIsRepeated, onlyFailuresUseAttempts, workersAreNotRefused } from './audits.ts';
 import { statesAgree, untilEmpty } from './cluster-checks.ts';
 import type { AfterDays } from './feature.ts';
-import { QUEUES } from './queues.ts';
+import { QUEUES, type Queue } from './queues.ts';
 import { Stage } from './stage.ts';
 import { checkPromise, type Workload } from './workload.ts';
 
@@ -31,10 +31,18 @@ export interface Incident {
 export class Director {
   readonly #application: Application;
   readonly #workloads: readonly Workload[];
+  readonly #queues: readonly Queue[];
   readonly #random: Prng;
   readonly #log: (text: string) => void;
 
-  constructor(application: Application, workloads: readonly Workload[], random: Prng, log: (text: string) => void) {
+  constructor(
+    application: Application,
+    workloads: readonly Workload[],
+    random: Prng,
+    log: (text: string) => void,
+    queues: readonly Queue[] = QUEUES,
+  ) {
+    this.#queues = queues;
     this.#application = application;
     this.#workloads = workloads;
     this.#random = random;
@@ -85,7 +93,7 @@ export class Director {
     await this.#eachQueue(GENERAL.once, ({ jobs }) => eachJobMeetsItsFate(jobs));
     await this.#eachWorkload((workload) => workload.audit?.());
     await checkPromise({ promise: GENERAL.healthy, where: 'workers' }, () => workersAreNotRefused(account));
-    this.#log(`${QUEUES.flatMap(({ name }) => account.jobsOf(name)).length} jobs have ended`);
+    this.#log(`${this.#queues.flatMap(({ name }) => account.jobsOf(name)).length} jobs have ended`);
   }
 
   /** These promises hold at every moment. */
@@ -122,7 +130,7 @@ export class Director {
   }
 
   async #eachQueue(promise: string, check: (stage: Stage) => unknown): Promise<void> {
-    const stages = QUEUES.map((queue) => new Stage(this.#application, queue, '', this.#random.fork()));
+    const stages = this.#queues.map((queue) => new Stage(this.#application, queue, '', this.#random.fork()));
     await Promise.all(stages.map((stage) => checkPromise({ promise, where: stage.queue.name }, () => check(stage))));
   }
 }

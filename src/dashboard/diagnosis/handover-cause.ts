@@ -2,7 +2,7 @@ import type { MessageQueue } from '../../client/message-queue.ts';
 import type { GroupDescription } from '../../protocol/operations/groups.ts';
 import type { Cause } from './findings.ts';
 
-type Part = Pick<GroupDescription, 'group' | 'waits'> & { readonly brokerName: string };
+type Part = Pick<GroupDescription, 'group' | 'waits' | 'queues'> & { readonly brokerName: string };
 
 /** Puts the wait for a topic's former queues before the reason why those are not finished yet. */
 export function withHandover(cause: Cause | null, parts: readonly Part[]): Cause | null {
@@ -25,7 +25,23 @@ function sealText(parts: readonly Part[]): string | null {
   const places = new Set(waits.flatMap((wait) => (wait.topic === topic ? wait.brokerNames : [])));
   if (places.size === 0) return null;
   const wait = `The keys of ${topic} have moved, so newer messages wait until the older ones in broker group ${[...places].sort().join(', ')} are finished.`;
-  return `${wait} To give up their order, run "ledgermq group end-wait ${parts[0]?.group}".`;
+  return `${wait}${firstText(parts, topic, places)} To give up their order, run "ledgermq group end-wait ${parts[0]?.group}".`;
+}
+
+/** Names the first unfinished message before the seal. */
+function firstText(parts: readonly Part[], topic: string | undefined, places: ReadonlySet<string>): string {
+  for (const { brokerName, queues, waits = [] } of parts.filter((part) => places.has(part.brokerName))) {
+    // A broker group without newer messages reports no wait, and all its messages are older ones.
+    const queueIds = waits.find((wait) => wait.topic === topic && wait.kind === 'seal')?.queueIds;
+    const queue = queues.find(
+      (each) => each.topic === topic && each.lag > 0 && queueIds?.includes(each.queueId) !== false,
+    );
+    if (queue === undefined) continue;
+
+    const offset = queue.maxOffset - queue.lag - (queue.doneAhead ?? 0);
+    return ` One of them is the message at offset ${offset} of the queue ${topic} ${brokerName}/${queue.queueId}.`;
+  }
+  return '';
 }
 
 function loanText(parts: readonly Part[]): string | null {

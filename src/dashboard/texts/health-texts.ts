@@ -53,7 +53,7 @@ const OF_JOBS: Readonly<Record<Trouble, Words>> = {
   sealed: {
     title: 'Waits for older messages',
     cause:
-      'Keys have moved, and newer messages have waited for older ones for over half an hour. `ledgermq group explain` names the oldest, and `ledgermq group end-wait` gives up their order.',
+      'Keys have moved, and newer messages have waited for older ones for over half an hour. `ledgermq group explain` names one, and `ledgermq group end-wait` gives up their order.',
   },
   limited: {
     title: 'Over its limit',

@@ -13,9 +13,8 @@ import { HEALTH_STEP_MS } from '../../../src/protocol/operations/job-health.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { SUPER_USER } from '../../sim/logins.ts';
 import type { Application } from '../application.ts';
-import { DEFINITIONS } from '../definitions.ts';
-import { BROKER_GROUPS, DESERTED } from '../queues.ts';
-import { ORDERS } from '../streams/readers.ts';
+import { definitionsOf } from '../definitions.ts';
+import { BROKER_GROUPS, DESERTED, type Queue } from '../queues.ts';
 import { REMINDERS } from '../streams/waiting-retries.ts';
 
 /** Does the work of `definitions apply` and `cluster check`. The commands themselves need real time. */
@@ -33,21 +32,22 @@ export class Administrator implements AsyncDisposable {
     return this.#client.close();
   }
 
-  async define(): Promise<void> {
+  async define(jobQueues: readonly Queue[]): Promise<void> {
+    const definitions = definitionsOf(jobQueues);
     const admin = this.#client.admin();
-    for (const { name, queues, priorities } of DEFINITIONS.topics) {
+    for (const { name, queues, priorities } of definitions.topics) {
       const ranks = priorities === undefined ? {} : { priorities };
       if (queues !== undefined)
         await admin.createTopic(name, { ...ranks, queues: queues['a'] as number }, BROKER_GROUPS);
       // Twice at once, as by two processes that start together. A spread queue has its topic already.
       // The queue without a worker is left to its sender.
-      if (name !== DESERTED && DEFINITIONS.jobQueues.some(({ topic }) => topic === name))
+      if (name !== DESERTED && definitions.jobQueues.some(({ topic }) => topic === name))
         await Promise.all([this.#client.jobs(name).create(ranks), this.#client.jobs(name).create(ranks)]);
     }
-    for (const { group, topic, ...limit } of DEFINITIONS.groupLimits) await admin.limitGroup(group, topic, limit);
+    for (const { group, topic, ...limit } of definitions.groupLimits) await admin.limitGroup(group, topic, limit);
 
     // users().create() derives its keys in a thread, whose answer would come at another event in each run.
-    for (const { name, permissions } of DEFINITIONS.users) {
+    for (const { name, permissions } of definitions.users) {
       const user = { ...SUPER_USER, name, type: 'normal', permissions: permissions.map(entryOf) } as const;
       for (const brokerName of BROKER_GROUPS)
         await this.#core.askLeader(brokerName, Op.userPut, { user, kept: [], keptFrom: '' });
@@ -55,14 +55,14 @@ export class Administrator implements AsyncDisposable {
   }
 
   /**
-   * Topics, limits and users as the cluster has them. The operator changes fairness and the size of the stream, so they
+   * Topics, limits and users as the cluster has them. The operator changes fairness and the number of queues, so they
    * are left out.
    */
   async definitions(): Promise<string[]> {
     const admin = this.#client.admin();
     const topics = (await admin.topics()).map(({ topic, placement }) => [
       topic,
-      openPlaces(placement).map(({ brokerName, queues }) => (topic === ORDERS ? brokerName : [brokerName, queues])),
+      openPlaces(placement).map(({ brokerName }) => brokerName),
     ]);
     const limits = (await admin.groupControls()).groups
       .flatMap(({ limits }) => limits)

@@ -115,7 +115,7 @@ async function killDuring(scene: Scene, hosts: readonly string[], meanwhile: () 
   await untilWhole(scene);
 }
 
-function killGroupDuring(scene: Scene, brokerName: string, meanwhile: () => Promise<unknown>): Promise<void> {
+export function killGroupDuring(scene: Scene, brokerName: string, meanwhile: () => Promise<unknown>): Promise<void> {
   const { sites, serving } = scene.production;
   return killDuring(scene, sites.hosts(serving, [brokerName]), meanwhile);
 }

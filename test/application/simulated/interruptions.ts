@@ -11,7 +11,7 @@ import type { Scene } from './scene.ts';
 
 const HOST = 'terminal';
 /** By then, the brokers have reopened or completed what a command has left. */
-const SETTLED_MS = SEAL_MS + 2_000;
+export const SETTLED_MS = SEAL_MS + 2_000;
 /** About the time of a request, so that a kill comes before or after its commit. */
 const REQUEST_MS = 2;
 const NAMES = new Map(Object.entries(Op).map(([name, op]) => [op, name]));
@@ -23,16 +23,17 @@ export type Command = (topics: TopicAdmin, groups: GroupPort) => Promise<void>;
 
 /**
  * Repeats commands until they succeed. A *step* is a kind of request that changes something, after another such kind.
- * The first time that a command reaches a step, the command or the leader that it asks is killed.
+ * The first time that a command reaches a step, the command or the leader that it asks may be killed.
  */
 export class Interruptions {
   readonly #scene: Scene;
   readonly #steps = new Set<string>();
-  readonly #kills: 'eachStep' | 'none';
+  readonly #killChance: number;
   #lastMs = -Infinity;
 
-  constructor(scene: Scene, kills: 'eachStep' | 'none' = 'eachStep') {
-    this.#kills = kills;
+  /** @param killChance at each step */
+  constructor(scene: Scene, killChance: number) {
+    this.#killChance = killChance;
     this.#scene = scene;
   }
 
@@ -43,7 +44,7 @@ export class Interruptions {
 
   /** @returns whether it has succeeded @throws its error, unless a kill explains that */
   async #attempt(command: Command): Promise<boolean> {
-    const { production, log } = this.#scene;
+    const { production, random, log } = this.#scene;
     const beganMs = production.nowMs;
     const io = await new Promise<Io>((resolve) => production.sites.machine(HOST).start(resolve));
     const core = openCore(production.clientOptions(io, ADMIN), HOST);
@@ -55,7 +56,8 @@ export class Interruptions {
       ended.resolve(how);
     };
     const groups = watched(groupsOf(core), async (step, brokerName, ask) => {
-      if (this.#kills === 'none' || this.#steps.has(step)) return ask();
+      if (!this.#steps.has(step) && !random.chance(this.#killChance)) this.#steps.add(step);
+      if (this.#steps.has(step)) return ask();
       // The command would pass its other steps while the last victim is down.
       const before = interruption;
       interruption = before.then(() =>

@@ -19,22 +19,38 @@ const SETTINGS = {
   archiveIntervalMs: 1_000,
 } as const;
 
-/** Three broker groups of three replicas with logins, and a standby that is built alike. */
+export interface Hardware {
+  /** Of each broker group. */
+  readonly replicas: number;
+  readonly hasStandby: boolean;
+}
+
+/** Three broker groups with logins, and a standby that is built alike. */
 export class Production implements Disposable {
   readonly sites: TwoSites;
+  readonly hardware: Hardware;
   serving: SiteName = 'east';
   readonly #isRelayed: boolean;
   readonly #flags = new Set<string>();
   readonly #unread: Entry[] = [];
 
-  constructor(seed: number) {
+  constructor(seed: number, hardware: Hardware) {
     const server = (io: Io) => ({ access: accessWithLogins(io, SUPER_USER), limits: {} });
-    this.sites = new TwoSites(seed, { groups: BROKER_GROUPS, config: SETTINGS, server });
+    const config = hardware.hasStandby ? SETTINGS : { ...SETTINGS, standbyOf: '' };
+    this.sites = new TwoSites(seed, { groups: BROKER_GROUPS, replicas: hardware.replicas, config, server });
+    this.hardware = hardware;
     this.#isRelayed = seed % 3 === 0;
   }
 
   [Symbol.dispose](): void {
     this.sites[Symbol.dispose]();
+  }
+
+  install(): Promise<void> {
+    const { sites, serving } = this;
+    if (this.hardware.hasStandby) return sites.install();
+    for (const host of sites.hosts(serving)) sites.start(host);
+    return sites.untilServing(serving);
   }
 
   get standby(): SiteName {
@@ -57,8 +73,9 @@ export class Production implements Disposable {
    * a proxy. An incident then also takes away brokers that relay connections to other groups.
    */
   clientOptions(io: Io, user: string): ClientOptions {
-    const endpoints = SITES.flatMap((site) =>
-      BROKER_GROUPS.map((brokerName, at) => `ws://${site}-${brokerName}${at + 1}:7460`),
+    const { hasStandby, replicas } = this.hardware;
+    const endpoints = (hasStandby ? SITES : [this.serving]).flatMap((site) =>
+      BROKER_GROUPS.map((brokerName, at) => `ws://${site}-${brokerName}${(at % replicas) + 1}:7460`),
     );
     return {
       endpoints,

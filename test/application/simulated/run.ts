@@ -8,6 +8,7 @@ import { Application } from '../application.ts';
 import { Director } from '../director.ts';
 import type { Feature } from '../feature.ts';
 import { FEATURES } from '../features.ts';
+import { QUEUES, type Queue, type QueueKind } from '../queues.ts';
 import type { Rewind } from '../streams/audits.ts';
 import { ACCOUNTING, READERS } from '../streams/readers.ts';
 import { streamWorkloads, untilRead } from '../streams/workloads.ts';
@@ -16,12 +17,19 @@ import { Administrator } from './administrator.ts';
 import { assertTrimmed, logEnds, passDays, restartEverything, untilIdle } from './days.ts';
 import { firstStart } from './first-start.ts';
 import { deployment, type Halves, outages, promotion } from './incidents.ts';
-import { Production } from './production.ts';
+import { type Hardware, Production } from './production.ts';
 import type { Scene } from './scene.ts';
 import { Workers } from './workers.ts';
 
-/** Work under half of the incidents, weeks with trims, a restart, and work under the other half. */
-export async function wholeStory(scene: Scene, [firstHalf, secondHalf]: Halves = outages(scene)): Promise<void> {
+/**
+ * Work under half of the incidents, weeks with trims, a restart, and work under the other half.
+ * @param check runs before the second half
+ */
+export async function wholeStory(
+  scene: Scene,
+  [firstHalf, secondHalf]: Halves = outages(scene),
+  check?: () => Promise<void>,
+): Promise<void> {
   const { production, application, director } = scene;
   const inBothHalves = [deployment(scene), promotion(scene)];
   const unpaused = READERS.filter((reader) => reader !== ACCOUNTING);
@@ -41,6 +49,7 @@ export async function wholeStory(scene: Scene, [firstHalf, secondHalf]: Halves =
 
   const lastDayMs = production.nowMs;
   await afterDays();
+  await check?.();
   await director.workThrough([...inBothHalves, ...secondHalf]);
   await application.calmly(atLast);
   await director.untilQueuesAreEmpty();
@@ -50,6 +59,10 @@ export async function wholeStory(scene: Scene, [firstHalf, secondHalf]: Halves =
 export interface RunOptions {
   /** Default: all. */
   readonly features?: readonly Feature[];
+  /** The kinds of job queues. Each feature must have one of them. Default: all. */
+  readonly kinds?: readonly QueueKind[];
+  /** Default: three replicas, and a standby. */
+  readonly hardware?: Hardware;
   /** What happens between the start of the workers and the final checks. */
   readonly story?: (scene: Scene) => Promise<void>;
 }
@@ -62,22 +75,27 @@ export function simulateApplication(seed: number, options: RunOptions = {}): Pro
   return withShiftOf(seed, () => simulate(seed, options));
 }
 
-async function simulate(seed: number, { features = FEATURES, story = wholeStory }: RunOptions): Promise<string> {
-  using production = new Production(seed);
+async function simulate(seed: number, options: RunOptions): Promise<string> {
+  const { kinds, hardware = { replicas: 3, hasStandby: true }, story = wholeStory } = options;
+  const isUsed = (kind: QueueKind): boolean => kinds?.includes(kind) !== false;
+  const queues = QUEUES.filter(({ kind }) => isUsed(kind));
+  const features = (options.features ?? FEATURES).map((each) => ({ ...each, queues: each.queues.filter(isUsed) }));
+
+  using production = new Production(seed, hardware);
   const { sites } = production;
   const timeline: string[] = [];
   const log = (text: string): void => void timeline.push(`${Math.round(production.nowMs)}: ${text}`);
   try {
-    await sites.install();
+    await production.install();
     await sites.runProgram('web', async (io) => {
       const administer = async <T>(work: (administrator: Administrator) => Promise<T>): Promise<T> => {
         await using administrator = new Administrator(production.clientOptions(io, ADMIN));
         return await work(administrator);
       };
-      await administer((administrator) => administrator.define());
-      await firstStart((user) => production.clientOptions(io, user));
+      await administer((administrator) => administrator.define(queues));
+      await firstStart(queues, (user) => production.clientOptions(io, user));
       const definitions = await administer((administrator) => administrator.definitions());
-      const scene = await begin(production, io, features, log);
+      const scene = await begin(production, io, { features, queues }, log);
 
       await story(scene);
 
@@ -95,8 +113,13 @@ async function simulate(seed: number, { features = FEATURES, story = wholeStory 
   return timeline.join('\n');
 }
 
-async function begin(production: Production, io: Io, features: readonly Feature[], log: Scene['log']): Promise<Scene> {
-  const workers = new Workers(production, features);
+async function begin(
+  production: Production,
+  io: Io,
+  { features, queues }: { readonly features: readonly Feature[]; readonly queues: readonly Queue[] },
+  log: Scene['log'],
+): Promise<Scene> {
+  const workers = new Workers(production, features, queues);
   await workers.start();
 
   const random = production.sites.prng.fork();
@@ -110,7 +133,8 @@ async function begin(production: Production, io: Io, features: readonly Feature[
     production,
     workers,
     application,
-    director: new Director(application, workloads, random.fork(), log),
+    director: new Director(application, workloads, random.fork(), log, queues),
+    queues,
     rewinds,
     random,
     log,

@@ -1,6 +1,7 @@
 import type { Prng } from '../../sim/prng.ts';
 import type { Application } from '../application.ts';
 import type { Director } from '../director.ts';
+import type { Queue } from '../queues.ts';
 import type { Rewind } from '../streams/audits.ts';
 import type { Production } from './production.ts';
 import type { Workers } from './workers.ts';
@@ -11,6 +12,7 @@ export interface Scene {
   readonly workers: Workers;
   readonly application: Application;
   readonly director: Director;
+  readonly queues: readonly Queue[];
   readonly rewinds: Rewind[];
   readonly random: Prng;
   log(text: string): void;
@@ -21,6 +23,6 @@ export function untilWhole({ application, production }: Scene): Promise<void> {
   const { sites, serving, standby } = production;
   return application.until(
     () => `${serving} to serve, and ${standby} to follow:\n${sites.describe()}`,
-    () => sites.serves(serving) && sites.follows(standby),
+    () => sites.serves(serving) && (!production.hardware.hasStandby || sites.follows(standby)),
   );
 }

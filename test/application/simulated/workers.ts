@@ -2,7 +2,7 @@ import type { Io } from '../../../src/io/io.ts';
 import type { HttpWorker } from '../../tools/support/http-jobs.ts';
 import type { Feature } from '../feature.ts';
 import { workOverHttp } from '../features/http-workers.ts';
-import { QUEUES } from '../queues.ts';
+import type { Queue } from '../queues.ts';
 import { startReaders } from '../streams/readers.ts';
 import { Worker } from '../worker.ts';
 import type { Production } from './production.ts';
@@ -11,12 +11,14 @@ import type { Production } from './production.ts';
 export class Workers {
   readonly #production: Production;
   readonly #features: readonly Feature[];
+  readonly #queues: readonly Queue[];
   /** By name, which is also their host. The oldest comes first. */
   readonly #running = new Map<string, Worker>();
   readonly #overHttp = new Map<string, HttpWorker[]>();
   #deployed = 0;
 
-  constructor(production: Production, features: readonly Feature[]) {
+  constructor(production: Production, features: readonly Feature[], queues: readonly Queue[]) {
+    this.#queues = queues;
     this.#production = production;
     this.#features = features;
   }
@@ -48,7 +50,7 @@ export class Workers {
     const io = await new Promise<Io>((resolve) => this.#production.sites.machine(name).start(resolve));
     const worker = new Worker(this.#production.setupOf(io), name, this.#features);
     this.#running.set(name, worker);
-    const queues = QUEUES.filter(({ hasLongJobs = false }) => hasLongJobs === name.startsWith('lasting'));
+    const queues = this.#queues.filter(({ hasLongJobs = false }) => hasLongJobs === name.startsWith('lasting'));
     const http = queues.filter(({ hasHttpWorkers }) => hasHttpWorkers);
     const node = queues.filter((queue) => !http.includes(queue) || queue.work !== undefined);
     this.#overHttp.set(

@@ -2,6 +2,7 @@
 import type { ConsumerOptions, MessageQueue, ReceivedMessage } from '../../../src/index.ts';
 import { sorted, spoil } from '../habits.ts';
 import type { Outcome } from '../journal.ts';
+import { whileStalled } from '../stalls.ts';
 import type { Worker } from '../worker.ts';
 
 export const ORDERS = 'orders';
@@ -144,6 +145,7 @@ async function handle(worker: Worker, reader: Reader, message: ReceivedMessage, 
   const { id, failsOnce } = message.data as OrderEvent;
   const end = begin(worker, reader, message, token);
   await worker.takeAMoment();
+  if (reader.kind === 'ordered') await whileStalled(worker.setup, message.orderingKey);
 
   const { flags } = worker.setup;
   const hasFailed = `${id}.${reader.name}`;

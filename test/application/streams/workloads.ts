@@ -16,7 +16,7 @@ import {
 import { ACCOUNTING, batchWaitOf, ORDERS, type OrderEvent, READERS } from './readers.ts';
 import { waitingRetries } from './waiting-retries.ts';
 
-const CUSTOMERS = 8;
+export const CUSTOMERS = Array.from({ length: 8 }, (_, at) => `customer-${at + 1}`);
 
 type Decision = 'commit' | 'rollback';
 
@@ -54,7 +54,7 @@ function events(application: Application, rewinds: readonly Rewind[], random: Pr
     where: ORDERS,
     pauseMs: 1_500,
     async round() {
-      const anyKey = (): string => `customer-${random.between(1, CUSTOMERS)}`;
+      const anyKey = (): string => random.pick(CUSTOMERS);
       const eventOf = (key: string) => prepare(application, key, random.chance(0.05)).message;
       const key = anyKey();
       const sendEach = () =>
@@ -64,12 +64,11 @@ function events(application: Application, rewinds: readonly Rewind[], random: Pr
     },
     async beforeDays() {
       // Retention deletes these, so the readers must continue in queues that have lost their beginning.
-      for (let customer = 1; customer <= CUSTOMERS; customer++)
-        await producer.send(prepare(application, `customer-${customer}`).message);
+      for (const customer of CUSTOMERS) await producer.send(prepare(application, customer).message);
       await untilRead(application);
       await operator.admin().pauseGroup(ACCOUNTING.group);
       return async () => {
-        assert.equal(runsOf(account.jobsOf(ACCOUNTING.name)).length, CUSTOMERS, 'the paused group has run');
+        assert.equal(runsOf(account.jobsOf(ACCOUNTING.name)).length, CUSTOMERS.length, 'the paused group has run');
         await operator.admin().resumeGroup(ACCOUNTING.group);
         await untilRead(application, [ACCOUNTING]);
       };

@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { vi } from 'vitest';
 import { LOCAL_HOST, LocalCluster } from '../../../src/cli/local/local-cluster.ts';
 import { freeBasePort } from '../../../src/cli/local/local-ports.ts';
-import { DEFINITIONS, USERS } from '../../application/definitions.ts';
-import { BROKER_GROUPS } from '../../application/queues.ts';
+import { definitionsOf, USERS } from '../../application/definitions.ts';
+import { BROKER_GROUPS, QUEUES } from '../../application/queues.ts';
 import { PATIENCE_MS } from '../../application/times.ts';
 import { authority } from '../../tools/support/certificates.ts';
 import { NginxProcess, siteIn } from '../../tools/support/nginx.ts';
@@ -88,7 +88,7 @@ function writeFiles(directory: string): void {
   const { cert, key } = ca.issue({ names: [LOCAL_HOST] });
   const password = (): string => randomBytes(16).toString('hex');
   for (const user of USERS) file(`${user}.password`, password());
-  file('definitions.json', JSON.stringify(DEFINITIONS));
+  file('definitions.json', JSON.stringify(definitionsOf(QUEUES)));
   mkdirSync(join(directory, 'flags'));
   const settings = {
     LEDGERMQ_TLS_CERT_FILE: file('tls.crt', cert),

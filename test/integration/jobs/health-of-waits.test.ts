@@ -54,7 +54,7 @@ test.each(READERS)('%s is healthy in its new broker group while the old one work
   }),
 );
 
-test('a long wait at a seal is a trouble, also in a quiet queue, and its cause names the oldest job', () =>
+test('a long wait at a seal is a trouble, also in a quiet queue, and its cause names an older job', () =>
   inLab(1, async (lab) => {
     await lab.app.admin().createTopic(topic, { queues: 1 }, ['a']);
     const jobs = lab.app.jobs(topic);
