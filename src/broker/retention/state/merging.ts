@@ -8,21 +8,30 @@ export interface Span {
   readonly entryBytes: number;
   /** With padding, as `retentionBytes` counts. */
   readonly logBytes: number;
+  readonly durationMs: number;
 }
+
+/** Of 64 spans, some pair has at most this sum of both shares. */
+const SMALL_SHARE = 1 / 16;
 
 /**
  * Finds the two neighbours with the smallest share of the log. Both sizes count. By entries alone, quiet days would
  * become one span; by length alone, a peak would be divided as coarsely as padding. Of 64 spans, the pair has at most a
  * sixteenth of each sum.
  * @param spans at least two
+ * @param maxMs a longer pair is taken only if no shorter one is small: its first messages would wait for its last
  * @returns the index of the first of them
  */
-export function smallestPair(spans: readonly Span[]): number {
+export function smallestPair(spans: readonly Span[], maxMs: number): number {
   const entryBytes = spans.reduce((sum, span) => sum + span.entryBytes, 0);
   const logBytes = spans.reduce((sum, span) => sum + span.logBytes, 0);
   const shares = spans.map((span) => span.entryBytes / Math.max(1, entryBytes) + span.logBytes / logBytes);
   const pairs = shares.slice(1).map((share, at) => (shares[at] as number) + share);
-  return pairs.indexOf(pairs.reduce((a, b) => Math.min(a, b)));
+
+  const isShort = (at: number): boolean => (spans[at] as Span).durationMs + (spans[at + 1] as Span).durationMs <= maxMs;
+  const short = pairs.map((share, at) => (share <= SMALL_SHARE && isShort(at) ? share : Number.POSITIVE_INFINITY));
+  const choices = short.some(Number.isFinite) ? short : pairs;
+  return choices.indexOf(choices.reduce((a, b) => Math.min(a, b)));
 }
 
 /**

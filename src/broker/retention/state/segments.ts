@@ -1,6 +1,7 @@
 import { assert } from '../../../base/assert.ts';
 import { greatestUpTo } from '../../../base/sorted.ts';
 import { atOnce, type Budget, NO_LIMIT, type Task } from '../../../base/task.ts';
+import type { AppliedEntry } from '../../../replica/types.ts';
 import { StateLimits } from '../../limits.ts';
 import { LevelOf } from '../../settings/state/feature-level.ts';
 import { plainPackr } from '../../state/commands.ts';
@@ -9,7 +10,9 @@ import type { PackedReader } from '../../state/packed-reader.ts';
 import type { StateTable } from '../../state/state-table.ts';
 import type { QueueState, TopicState, Topics } from '../../topics/state/topics.ts';
 import { queueIdOf, queueKey, topicIdOf } from '../../topics/state/topics.ts';
-import { mergedOffsets, smallestPair } from './merging.ts';
+import { EarlyEnds } from './early-ends.ts';
+import { mergedOffsets, type Span, smallestPair } from './merging.ts';
+import { segmentMsOf } from './periods.ts';
 
 /**
  * A log from before feature level 10 can have thousands of places. It loses them gradually, so that no turn gets long.
@@ -77,8 +80,10 @@ export class Segments {
       [this.deletedUntilMs] = packed as [number];
     },
   };
+  readonly earlyEnds: EarlyEnds = new EarlyEnds();
   readonly #topics: Topics;
   readonly #featureLevel: () => number;
+  readonly #retentionMs: () => number;
   #starts: SegmentStart[] = [];
   #bases: number[] = [];
   /** Size of the entries since the last place. */
@@ -93,9 +98,10 @@ export class Segments {
   /** Log time of the last entry that the key index may lack: it is deleted, or from before feature level 12. */
   deletedUntilMs = 0;
 
-  constructor(topics: Topics, featureLevel: () => number) {
+  constructor(topics: Topics, featureLevel: () => number, retentionMs: () => number) {
     this.#topics = topics;
     this.#featureLevel = featureLevel;
+    this.#retentionMs = retentionMs;
   }
 
   clear(): void {
@@ -144,6 +150,12 @@ export class Segments {
     if (this.#featureLevel() >= LevelOf.boundedPlaces) this.#entryBytes += entryBytes;
   }
 
+  /** Call it after each entry. */
+  applied(entry: AppliedEntry, mayHoldData: boolean): void {
+    if (this.#featureLevel() < LevelOf.earlyEnds) return;
+    this.earlyEnds.applied(entry, this.#bases.at(-1) ?? this.startPosition, mayHoldData);
+  }
+
   /** Notes the start of a segment. Safe to repeat. @returns whether an earlier place has vanished for it */
   note(position: number, logTimeMs: number): boolean {
     const last = this.#starts.at(-1);
@@ -167,9 +179,13 @@ export class Segments {
 
   #merge(): void {
     const starts = this.#starts;
-    const logBytesOf = (at: number): number =>
-      (starts[at] as SegmentStart).position - (starts[at - 1]?.position ?? this.startPosition);
-    const at = smallestPair(starts.map(({ entryBytes }, each) => ({ entryBytes, logBytes: logBytesOf(each) })));
+    const spans = starts.map(({ position, logTimeMs, entryBytes }, at): Span => {
+      const before = starts[at - 1] ?? { position: this.startPosition, logTimeMs };
+      const logBytes = this.earlyEnds.bytesBetween(before.position, position);
+      return { entryBytes, logBytes, durationMs: logTimeMs - before.logTimeMs };
+    });
+    const boundsAge = this.#featureLevel() >= LevelOf.earlyEnds;
+    const at = smallestPair(spans, boundsAge ? segmentMsOf(this.#retentionMs()) : Number.POSITIVE_INFINITY);
     const [dropped, next] = starts.slice(at, at + 2) as [SegmentStart, SegmentStart];
     const offsets = mergedOffsets(offsetsOf(dropped), offsetsOf(next));
     this.#starts = starts.toSpliced(
@@ -279,6 +295,7 @@ export class Segments {
       this.deletedUntilMs = Math.max(this.deletedUntilMs, (this.#upTo(position).at(-1) as SegmentStart).logTimeMs);
     this.#starts = this.#starts.filter((start) => start.position > position);
     this.#bases = this.#bases.filter((base) => base > position);
+    this.earlyEnds.trim(position);
     this.startPosition = position;
     this.#prepared = [];
   }

@@ -18,6 +18,7 @@ import type { Command } from '../../../../src/broker/state/commands.ts';
 import type { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
 
 const { maxTrimPlaces } = StateLimits;
+const HOUR_MS = 3_600_000;
 const trimTo = (position: number, expired = position): Command => ({
   type: 'trim',
   position,
@@ -79,9 +80,27 @@ test('a peak stays finely divided, and quiet times do not become one span', () =
   expect(Math.max(...spansOf(state))).toBeLessThanOrEqual(1_000 / 16);
 });
 
+test('after a peak, quiet days keep their places, so that the first does not wait for the last', () => {
+  const segments = new Segments(
+    stateWith(1, 1).topics,
+    () => FEATURE_LEVELS.v14,
+    () => 72 * HOUR_MS,
+  );
+  const timesMs = [...times(maxTrimPlaces, () => NOW_MS), ...times(16, (at) => NOW_MS + (at + 1) * 9 * HOUR_MS)];
+  for (const [at, timeMs] of timesMs.entries()) {
+    segments.grow(at < maxTrimPlaces ? 1e9 : 1e3);
+    segments.note((at + 1) * SEGMENT_BYTES, timeMs);
+  }
+  expect(segments.starts.slice(-16).map(({ logTimeMs }) => logTimeMs)).toEqual(timesMs.slice(-16));
+});
+
 test('an older feature level keeps every place, and after the upgrade they vanish gradually', () => {
   let level: number = FEATURE_LEVELS.v9;
-  const segments = new Segments(stateWith(1, 1).topics, () => level);
+  const segments = new Segments(
+    stateWith(1, 1).topics,
+    () => level,
+    () => 0,
+  );
   const counts = times(140, (at) => {
     if (at === 100) level = FEATURE_LEVELS.v10;
     segments.note((at + 1) * SEGMENT_BYTES, NOW_MS);

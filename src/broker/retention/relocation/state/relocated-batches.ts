@@ -137,6 +137,11 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
     return name === undefined ? undefined : { name, storedMs: this.#places.get(name, STORED_MS) as number };
   }
 
+  /** Whether a copy lies between two positions. */
+  hasCopyBetween(from: number, to: number): boolean {
+    return this.#names.keyFrom(from) < to;
+  }
+
   /** Whether the batch was removed without a copy (`../../lost-start.ts`). Always false below feature level 11. */
   isLost(name: number): boolean {
     return this.placeOf(name) < this.#ports.segments.startPosition && this.#ports.featureLevel() >= LevelOf.lostStart;
