@@ -42,7 +42,7 @@ export class Interruptions {
     while (!(await this.#attempt(command))) await application.sleep(random.between(0, SETTLED_MS));
   }
 
-  /** @returns whether it has succeeded @throws its error, unless a kill explains that */
+  /** @returns whether it has succeeded @throws its error, unless a kill or an open transaction explains that */
   async #attempt(command: Command): Promise<boolean> {
     const { production, random, log } = this.#scene;
     const beganMs = production.nowMs;
@@ -73,7 +73,8 @@ export class Interruptions {
     await interruption;
 
     if (how === 'done' || how === 'killed') return how === 'done';
-    if (!(how instanceof LedgerError) || beganMs > this.#lastMs + SETTLED_MS) throw how;
+    if (!(how instanceof LedgerError)) throw how;
+    if (how.code !== 'IN_PROGRESS' && beganMs > this.#lastMs + SETTLED_MS) throw how;
     log(`  the command fails: ${how.message}`);
     return false;
   }

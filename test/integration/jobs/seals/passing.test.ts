@@ -97,10 +97,10 @@ describe('a transaction that is open at the change', () => {
       expect(handled.indexOf('new')).toBe(KEYS.length);
     }));
 
-  test('is named if it takes too long', () =>
+  test('stops the change if it takes too long', () =>
     inLab(4, async (lab) => {
       await begin(lab, 60_000);
-      expect(await grow(lab)).toMatchObject({ unversioned: ['producer group shop (open transaction)'] });
+      await expect(grow(lab)).rejects.toThrow(/IN_PROGRESS.*producer group shop has an ordering key/);
     }));
 });
 
