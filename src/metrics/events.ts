@@ -203,6 +203,7 @@ export const EVENTS = {
   'group drain': 'info',
   'group remove': 'info',
   'group remove forced': 'info',
+  'group given up': 'warn',
   'setting changed': 'info',
   'delay levels changed': 'info',
   'quota set': 'info',

@@ -4,3 +4,7 @@
  */
 export const GROUP_MARKS = ['open', 'drained', 'removed'] as const;
 export type GroupMark = (typeof GROUP_MARKS)[number];
+
+/** For a broker group that runs although it was removed while it was down. */
+export const givenUpRemedy = (brokerName: string): string =>
+  `stop its replicas, or take it back with \`ledgermq cluster drain ${brokerName} --undo\``;

@@ -54,6 +54,8 @@ export interface ClusterGossip extends Routing {
   isSettled(brokerName: string): boolean;
   /** Whether an operator has removed the group. */
   isGivenUp(brokerName: string): boolean;
+  /** Leaves a broker group and its topics out of the routes, even while it runs. It may be the own one. */
+  exclude(brokerName: string, isExcluded: boolean): void;
   /** Compares the group's users with those of other groups from now on, if there is a peer secret. */
   shareUsers(shared: SharedUsers): void;
   /**

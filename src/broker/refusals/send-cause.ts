@@ -1,4 +1,5 @@
 import type { ErrorCode } from '../../protocol/errors.ts';
+import { givenUpRemedy } from '../../protocol/group-mark.ts';
 import type { SendPart } from '../../protocol/operations/send.ts';
 import { Perm } from '../../protocol/perm.ts';
 import type { BrokerContext } from '../context.ts';
@@ -21,6 +22,8 @@ export function sendCause(context: BrokerContext, code: ErrorCode, part: SendPar
     case 'BUSY':
       return `broker group ${state.brokerName} has no room for more uncommitted sends (${limits.maxPendingSends} batches, or the setting maxUncommittedBytes), or its leader is handing over; send more slowly. \`ledgermq cluster status\` shows followers that lag`;
     case 'QUEUES_CLOSED':
+      if (state.givenUp.has(state.brokerName))
+        return `broker group ${state.brokerName} was given up: ${givenUpRemedy(state.brokerName)}`;
       if (((state.topics.named(part.topic)?.ownPerm ?? 0) & Perm.write) === 0) return causeOf(context, code, part);
       return `the queues of ${part.topic} are changing, and messages with keys wait until all its broker groups have the change; send again. \`ledgermq cluster status\` shows a group that is down`;
     default:

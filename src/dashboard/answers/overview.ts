@@ -20,6 +20,7 @@ import {
   filterFindings,
   loginAdvice,
   retentionFindings,
+  returnedGroupFindings,
   subscriptionFindings,
   topicFindings,
 } from '../diagnosis/findings.ts';
@@ -89,6 +90,7 @@ export async function overviewPage(sources: Sources, query?: Query): Promise<Ove
     ...topicConflictProblems(topics.value.topics.values()).slice(0, MAX_LISTED),
     ...refusalProblems(diagnosis).slice(0, MAX_LISTED),
     ...sendProblems(sends, diagnosis),
+    ...returnedGroupFindings(diagnosis),
     ...storageFindings(diagnosis),
     ...topicFindings(diagnosis).slice(0, MAX_LISTED),
     ...scheduleProblems(overdue.value.schedules).slice(0, MAX_LISTED),

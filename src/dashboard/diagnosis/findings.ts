@@ -1,5 +1,6 @@
 import { counted } from '../../base/counted.ts';
 import type { QueueLag } from '../../client/admin/backlog.ts';
+import { givenUpRemedy } from '../../protocol/group-mark.ts';
 import { DISCARDED_HALF_MESSAGES_TOPIC } from '../../protocol/names.ts';
 import type { FilterUse, OpenTransactions } from '../../protocol/operations/diagnosis.ts';
 import type { PopCounts } from '../../protocol/operations/pops.ts';
@@ -26,6 +27,18 @@ const about = (page: 'topic' | 'group', name: string): Pick<Finding, 'object' | 
   link: { page, name },
   severity: 'warning',
 });
+
+/** Such a broker group is missing in the routes, so nothing else shows it. */
+export function returnedGroupFindings({ returned }: ClusterDiagnosis): Finding[] {
+  return returned.map((brokerName) => ({
+    object: brokerName,
+    link: null,
+    severity: 'warning',
+    kind: 'givenUpGroupRuns',
+    title: 'Removed broker group runs',
+    remedy: `Broker group ${brokerName} was given up, and takes no part in the cluster: ${givenUpRemedy(brokerName)}.`,
+  }));
+}
 
 /** Why messages do not reach their topics. A topic has at most one finding of each kind. */
 export function topicFindings({ transactions, throttled, stranded }: ClusterDiagnosis): Finding[] {

@@ -43,3 +43,11 @@ export const routeDrop = operation(55, {
   request: map({ brokerName: name }),
   response: empty,
 });
+
+/** Stores that a lost broker group takes no part in the cluster if it starts again. From feature level 14 on. */
+export const groupGiveUp = operation(106, {
+  needs: { cluster: 'Update' },
+  answeredBy: 'leader',
+  request: map({ brokerName: name, isUndo: bool }),
+  response: empty,
+});

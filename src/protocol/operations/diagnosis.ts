@@ -121,6 +121,8 @@ const diagnosis = map({
   unfair: optional(list(unfair, MAX_DIAGNOSED)),
   /** Delayed jobs that an interrupted move has left without timers. */
   stranded: optional(list(map({ topic: name, to: name, jobs: u32, forMs: u53 }), MAX_DIAGNOSED)),
+  /** Broker groups that run although they were given up. */
+  returned: optional(list(name, MAX_DIAGNOSED)),
   /** For how long groups have got dead letters, with less than ten minutes between them. */
   deaths: optional(list(map({ group: name, forMs: u53 }), MAX_DIAGNOSED)),
   /** The oldest first. */

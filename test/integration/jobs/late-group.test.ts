@@ -1,6 +1,6 @@
 import { describe, expect, test, vi } from 'vitest';
 import { groupsOf } from '../../../src/client/admin/every-group.ts';
-import { isApplied, removeLostGroup } from '../../../src/client/admin/topics/lost-group.ts';
+import { giveUp as storeGivenUp, isApplied, removeLostGroup } from '../../../src/client/admin/topics/lost-group.ts';
 import { assertApplied, topicPortOf, topicsOf } from '../../../src/client/admin/topics/topic-admin.ts';
 import { mergeTopics } from '../../../src/client/admin/topics/topic-merge.ts';
 import { DEFAULT_TOPIC, type NewTopic, planCreate } from '../../../src/client/admin/topics/topic-plan.ts';
@@ -50,7 +50,7 @@ async function giveUp(cluster: Cluster, lost: string, running: string[]) {
   const port = portOf(cluster);
   const { outcomes, emptied } = await removeLostGroup(port, lost, running);
   expect(outcomes.every(isApplied)).toBe(true);
-  for (const brokerName of running) await port.askLeader(brokerName, Op.routeDrop, { brokerName: lost }, 5_000);
+  expect(await storeGivenUp(port, lost, running)).toEqual([]);
   return emptied;
 }
 

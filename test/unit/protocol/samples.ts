@@ -148,6 +148,7 @@ export const REQUESTS: { readonly [O in keyof Requests]: Requests[O] } = {
   [Op.raftAdd]: { replicaId: 4, host: 'h', port: 7460 },
   [Op.raftRemove]: { replicaId: 4 },
   [Op.groupMark]: { mark: 'removed', forced: true },
+  [Op.groupGiveUp]: { brokerName: 'lost', isUndo: true },
   [Op.routeDrop]: { brokerName: 'lost' },
   [Op.featureLevelRaise]: { level: 2 },
   [Op.sendBack]: {
@@ -396,6 +397,7 @@ export const RESPONSES: { readonly [O in Exclude<keyof Responses, SendOp>]: Resp
   [Op.raftAdd]: {},
   [Op.raftRemove]: {},
   [Op.groupMark]: {},
+  [Op.groupGiveUp]: {},
   [Op.routeDrop]: {},
   [Op.featureLevelRaise]: { featureLevel: 2 },
   [Op.sendBack]: { errors: [0, 15] },

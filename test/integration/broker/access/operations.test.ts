@@ -104,6 +104,7 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
   raftRemove: [['Update Cluster:*']],
   verifyChain: [['Update Cluster:*']],
   groupMark: [['Update Cluster:*']],
+  groupGiveUp: [['Update Cluster:*']],
   routeDrop: [['Update Cluster:*']],
   archiveSync: [['Update Cluster:*']],
   clusterResume: [['Update Cluster:*']],

@@ -242,6 +242,7 @@ const CHANGES = {
   raftRemove: changes(cluster),
   verifyChain: changes(cluster),
   groupMark: changes(cluster),
+  groupGiveUp: changes(cluster),
   routeDrop: changes(cluster),
   featureLevelRaise: changes(cluster),
   archiveSync: changes(cluster),

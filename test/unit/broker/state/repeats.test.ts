@@ -165,6 +165,7 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
   [Op.groupHandlerError]: 'reads',
   [Op.delayCount]: 'reads',
   [Op.raftTransfer]: 'reads',
+  [Op.groupGiveUp]: 'repeatable',
   [Op.routeDrop]: 'reads',
   [Op.verifyChain]: 'reads',
   // A member that is there, or is gone, is the answer.
