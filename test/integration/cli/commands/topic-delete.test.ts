@@ -1,14 +1,17 @@
 import { writeFileSync } from 'node:fs';
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
+import { ClientCore } from '../../../../src/client/client-core.ts';
 import { LedgerClient } from '../../../../src/index.ts';
+import { LedgerError } from '../../../../src/protocol/errors.ts';
 import { startTestBroker, type TestBroker } from '../../../../src/testing.ts';
 import { cli, type Ran } from '../../../unit/cli/run.ts';
+import { TestCluster } from '../../e2e/test-cluster.ts';
 import { SecureBroker } from '../../reader/secure-broker.ts';
 
 let broker: TestBroker;
 let client: LedgerClient;
 beforeAll(async () => {
-  broker = await startTestBroker({ topics: { orders: 1, other: 1, unread: 1, done: 1 } });
+  broker = await startTestBroker({ topics: { orders: 1, other: 1, unread: 1, done: 1, left: 1 } });
   client = new LedgerClient({ endpoints: broker.endpoint });
 });
 afterAll(async () => {
@@ -34,6 +37,36 @@ test('topic delete counts the unfinished messages of each group, and the delayed
     stderr:
       'deleted with the topic: 1 delayed message, 5 unfinished messages of group audit, 1 unfinished message of group billing\n',
   });
+});
+
+test('group delete counts the unfinished and the delayed messages that the group will not get', async () => {
+  await send('left', 3);
+  await client.producer().send({ topic: 'left', body: 'x', delayMs: 3_600_000 });
+  await run('group reset-offset leaving --topic left --to first');
+
+  expect(await run('group delete leaving')).toEqual({
+    exit: 0,
+    stdout: 'deleted leaving\n',
+    stderr: 'the group will not get 3 unfinished messages, 1 delayed message of left\n',
+  });
+});
+
+test('each deletion names a broker group that it could not ask', { timeout: 120_000 }, async () => {
+  const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
+  onTestFinished(() => cluster.stop());
+  await cluster.json('topic', 'create', 'orders');
+  await cluster.json(...'group reset-offset billing --topic orders --to first'.split(' '));
+  const { askLeader } = ClientCore.prototype;
+  const spy = vi.spyOn(ClientCore.prototype, 'askLeader').mockImplementation(function (this: ClientCore, ...request) {
+    return request[0] === 'b' ? Promise.reject(new LedgerError('BUSY')) : askLeader.apply(this, request);
+  });
+  onTestFinished(() => spy.mockRestore());
+
+  for (const line of ['dlq purge billing', 'group delete billing', 'topic delete orders'])
+    expect(await cluster.cli(...line.split(' ')), line).toMatchObject({
+      exit: 1,
+      stderr: expect.stringContaining('broker group b'),
+    });
 });
 
 test('it tells messages that no group reads from finished ones', async () => {
