@@ -123,6 +123,8 @@ const diagnosis = map({
   stranded: optional(list(map({ topic: name, to: name, jobs: u32, forMs: u53 }), MAX_DIAGNOSED)),
   /** Broker groups that run although they were given up. */
   returned: optional(list(name, MAX_DIAGNOSED)),
+  /** Dead letters that have outlasted their consumer groups, which no list has any more. */
+  lettersOfDeleted: optional(list(map({ group: name, letters: u53 }), MAX_DIAGNOSED)),
   /** For how long groups have got dead letters, with less than ten minutes between them. */
   deaths: optional(list(map({ group: name, forMs: u53 }), MAX_DIAGNOSED)),
   /** The oldest first. */

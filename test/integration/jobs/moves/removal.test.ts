@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest';
 import type { GroupPort } from '../../../../src/client/admin/every-group.ts';
-import type { Carried } from '../../../../src/client/admin/topics/queue-carrier.ts';
 import { TopicAdmin } from '../../../../src/client/admin/topics/topic-admin.ts';
 import { NonRetryableError } from '../../../../src/index.ts';
 import { type ErrorCode, LedgerError } from '../../../../src/protocol/errors.ts';
@@ -47,20 +46,23 @@ test('a key stays taken after the removal of its broker group', () =>
 
 test('a removal waits for keys that have no room elsewhere', () =>
   inLab(async (lab) => {
-    await pay(lab);
-    await expect(refusing(lab, 'DISK_FULL', Op.moveKeysIn).remove('a', false)).rejects.toThrow(
-      'keys of q cannot leave',
-    );
+    const topics = refusing(lab, 'DISK_FULL', Op.moveKeysIn);
+    await pay({ ...lab, topics });
+    await expect(topics.remove('a', false)).rejects.toThrow('keys of q cannot leave');
   }));
 
-test.each([true, false])('a user who may not move jobs removes a group, and is warned if it had keys: %s', (hasKeys) =>
+test('a user who may not move jobs removes a group that has no keys', () =>
   inLab(async (lab) => {
-    await (hasKeys ? pay(lab) : lab.topics.drain('a'));
-    const carried: Carried[] = [];
-    await refusing(lab, 'NO_PERMISSION', Op.moveJobsIn, Op.moveKeysIn).remove('a', false, (each) => carried.push(each));
-    expect(carried.some(({ obstacle }) => obstacle !== null)).toBe(hasKeys);
-  }),
-);
+    await lab.topics.drain('a');
+    await refusing(lab, 'NO_PERMISSION', Op.moveJobsIn, Op.moveKeysIn).remove('a', false);
+  }));
+
+test('the removal by such a user waits for the windows of keys', () =>
+  inLab(async (lab) => {
+    const topics = refusing(lab, 'NO_PERMISSION', Op.moveJobsIn, Op.moveKeysIn);
+    await pay({ ...lab, topics });
+    await expect(topics.remove('a', false)).rejects.toThrow('deduplication keys of q whose windows are open');
+  }));
 
 test('a removal is refused while an extended retention keeps messages there', () =>
   inLab(async (lab) => {
@@ -80,26 +82,41 @@ test('a forced removal names the messages of an extended retention', () =>
     expect(losses).toEqual([expect.stringContaining('the retention of invoices keeps 5 messages')]);
   }));
 
-test('dead letters hold up no removal once their extended retention has ended', () =>
-  inLab(async ({ queue, port, topics, sleep }) => {
-    await queue.work(() => Promise.reject(new NonRetryableError('no')), { onError: () => {} });
-    await queue.add('x');
-    await port.askLeader('a', Op.retentionSet, { name: '%DLQ%*', retentionMs: 60_000, maxBytes: 2 ** 30 }, 5_000);
-    await topics.drain('a');
-    await sleep(90_000);
-    await topics.remove('a', false);
-  }));
+/** Leaves a drained `a` with one dead letter. */
+async function failOne({ queue, topics }: Lab) {
+  const worker = await queue.work(() => Promise.reject(new NonRetryableError('no')), { onError: () => {} });
+  await queue.add('x');
+  await queue.idle();
+  await worker.close();
+  await topics.drain('a');
+}
 
-test.each(['%DLQ%q', '%DLQ%*'])('dead letters hold up a removal only with the extended retention %s', (name) =>
-  inLab(async ({ queue, port, topics, sleep }) => {
-    await queue.work(() => Promise.reject(new NonRetryableError('no')), { onError: () => {} });
-    await queue.add('x');
-    await port.askLeader('a', Op.retentionSet, { name, retentionMs: DAY_MS, maxBytes: 2 ** 30 }, 5_000);
-    await topics.drain('a');
-    await sleep(5_000);
-    await expect(topics.remove('a', false)).rejects.toThrow(`the retention of ${name} keeps 1 dead letter of group q`);
+test.each(['replayed', 'purged'])('a removal is refused until the dead letters are %s', (how) =>
+  inLab(async (lab) => {
+    await failOne(lab);
+    await expect(lab.topics.remove('a', false)).rejects.toThrow('group q has 1 dead letter');
 
-    await port.askLeader('a', Op.retentionRemove, { name }, 5_000);
-    await topics.remove('a', false);
+    const admin = lab.app.admin();
+    await (how === 'purged' ? admin.purgeDeadLetters('q') : admin.deadLetters('q').replayAll());
+    await lab.topics.remove('a', false);
   }),
 );
+
+test('the dead letters of a deleted consumer group hold up a removal, too', () =>
+  inLab(async (lab) => {
+    await failOne(lab);
+    expect(await lab.app.admin().deleteGroup('q')).toBe(1);
+    await expect(lab.topics.remove('a', false)).rejects.toThrow('group q has 1 dead letter');
+  }));
+
+test('only a forced removal gives up results, and it names them', () =>
+  inLab(async ({ queue, topics }) => {
+    await queue.work(() => 'done');
+    await queue.result(await queue.add('x', { keepResult: true }));
+    await topics.drain('a');
+    await expect(topics.remove('a', false)).rejects.toThrow('it keeps 1 result of jobs');
+
+    const losses: string[] = [];
+    await topics.remove('a', true, undefined, (what) => losses.push(what));
+    expect(losses).toEqual(['it keeps 1 result of jobs']);
+  }));
