@@ -8,13 +8,8 @@ export interface Ran {
   readonly stderr: string;
 }
 
-/** Runs one command line in this process. @param isTTY standard input and standard error are a terminal */
-export async function cli(
-  args: readonly string[],
-  env: Record<string, string> = {},
-  input = '',
-  isTTY = false,
-): Promise<Ran> {
+/** Runs one command line in this process. */
+export async function cli(args: readonly string[], env: Record<string, string> = {}, input = ''): Promise<Ran> {
   const texts = { stdout: '', stderr: '' };
   const sink = (name: 'stdout' | 'stderr'): Writable =>
     new Writable({
@@ -26,7 +21,6 @@ export async function cli(
   const stdin = new PassThrough();
   stdin.end(input);
   const context: Context = { env, stdout: sink('stdout'), stderr: sink('stderr'), stdin, exit: Exit.done };
-  if (isTTY) for (const stream of [stdin, context.stderr]) Object.assign(stream, { isTTY });
   const exit = await run(args, context);
   // On a busy machine the command also reports that it is still trying to connect.
   if (exit !== Exit.unreachable) texts.stderr = texts.stderr.replace(/^trying wss?:.* …\n/m, '');

@@ -116,6 +116,12 @@ test('when its lost broker group is given up, a job queue goes on in another one
   );
   expect(applied).toMatchObject({ exit: 0 });
   await expect(cluster.client().jobs('other').add('x')).rejects.toMatchObject({ code: 'TOPIC_NOT_FOUND' });
+
+  await cluster.local.restart(1, undefined, 'b');
+  const check = async () => (await cluster.cli('cluster', 'check')).stdout;
+  await expect.poll(check, wait).toContain('Broker group b was given up, and takes no part');
+  expect(await cluster.cli('cluster', 'drain', 'b', '--undo')).toMatchObject({ exit: 0 });
+  expect(await cluster.cli('topic', 'create', 'again', '--group', 'b')).toMatchObject({ exit: 0 });
 }, 180_000);
 
 test('running clients follow a lost job queue that no other broker group knew, once it is created again', async () => {
@@ -142,12 +148,10 @@ test('running clients follow a lost job queue that no other broker group knew, o
   expect(await mails.add('last')).toMatchObject({ brokerName: 'a' });
 }, 180_000);
 
-test('a drain and a removal first name the dead letters that would go with the broker group', async () => {
+test('a drain names the dead letters of the broker group, and they hold up its removal', async () => {
   const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
   onTestFinished(() => cluster.stop());
-  const declining = (...args: string[]) =>
-    cli(args, { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() }, 'n\n', true);
-  await declining('topic', 'create', 'mails', '--workers', '--group', 'a');
+  await cluster.cli('topic', 'create', 'mails', '--workers', '--group', 'a');
   const mails = cluster.client({ logger: false }).jobs('mails');
   await mails.add('ann');
   const failing = await mails.work(() => Promise.reject(new Error('down')), { maxAttempts: 1 });
@@ -155,19 +159,19 @@ test('a drain and a removal first name the dead letters that would go with the b
   await failing.close();
 
   const stderr = expect.stringContaining('broker group a has dead letters of the consumer groups mails (1)');
-  expect(await declining('cluster', 'drain', 'a')).toMatchObject({ exit: 0, stderr });
-  expect(await declining('cluster', 'remove', 'a')).toMatchObject({ exit: 1, stderr });
-  expect(await declining('dlq', 'replay', 'mails', '--all', '--not-replayed', '--own-group-only')).toMatchObject({
+  expect(await cluster.cli('cluster', 'drain', 'a')).toMatchObject({ exit: 0, stderr });
+  expect(await cluster.cli('cluster', 'remove', 'a')).toMatchObject({ exit: 1, stderr });
+  expect(await cluster.cli('dlq', 'replay', 'mails', '--all', '--not-replayed', '--own-group-only')).toMatchObject({
     exit: 0,
   });
-  expect(await declining('cluster', 'remove', 'a')).toMatchObject({
+  expect(await cluster.cli('cluster', 'remove', 'a')).toMatchObject({
     exit: 0,
     stderr: expect.not.stringContaining('dead letters'),
   });
   expect(await mails.counts()).toMatchObject({ waiting: 1, deadLetter: 0 });
 });
 
-test('a drain and a removal warn of results, whose default retention is no definition', async () => {
+test('results hold up a removal, and their default retention is no definition', async () => {
   const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
   onTestFinished(() => cluster.stop());
   const env = { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() };
@@ -187,10 +191,14 @@ test('a drain and a removal warn of results, whose default retention is no defin
   expect((await cli(['definitions', 'apply', '-'], env, shorter)).stderr).toContain('lowering retentionMs');
 
   const stderr = expect.stringContaining(
-    'has results of jobs (1), which are lost when it is removed\nThese job queues keep results there: parts.',
+    'has results of jobs (1), which cannot move\nThese job queues keep results there: parts.',
   );
   expect(await cli(['cluster', 'drain', 'a'], env)).toMatchObject({ exit: 0, stderr });
-  expect(await cli(['cluster', 'remove', 'a'], env, 'n\n', true)).toMatchObject({ exit: 0, stderr });
+  expect(await cli(['cluster', 'remove', 'a', '--yes'], env)).toMatchObject({ exit: 1, stderr });
+  expect(await cli(['cluster', 'remove', 'a', '--force'], env)).toMatchObject({
+    exit: 0,
+    stderr: expect.stringContaining('given up with a: it keeps 1 result of jobs'),
+  });
 });
 
 test('a repeat of definitions apply opens the queues that an interrupted one has left closed, but not drained ones', async () => {
