@@ -19,7 +19,10 @@ export function handoverWaits(
   const lent = state.loans.all().filter((loan) => loan.group === group);
   return [
     ...ofSeals,
-    ...lent.map(({ topicId, borrower }) => ofLoan(state.topics.withId(topicId)?.name, borrower)),
+    ...lent.map(({ topicId, borrower }) => {
+      const wait = ofLoan(state.topics.withId(topicId)?.name, borrower);
+      return gate.lender.waitsInOrder(wait.topic, group) ? { ...wait, isInOrder: true } : wait;
+    }),
     ...gate.borrower.waitingIn(group).map((topic) => ofLoan(topic.name, lenderOf(topic))),
   ];
 }

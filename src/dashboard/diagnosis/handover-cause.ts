@@ -47,8 +47,11 @@ function firstText(parts: readonly Part[], topic: string | undefined, places: Re
 function loanText(parts: readonly Part[]): string | null {
   for (const { brokerName, waits = [] } of parts) {
     const wait = waits.find(({ kind }) => kind === 'loan');
-    if (wait !== undefined)
-      return `${wait.topic} has moved, and its jobs in broker group ${brokerName} wait while ${wait.brokerNames.join()} uses the limit.`;
+    if (wait === undefined) continue;
+
+    const text = `${wait.topic} has moved, and its jobs in broker group ${brokerName} wait while ${wait.brokerNames.join()} uses the limit.`;
+    const price = 'The queue has an order or limits for its keys, so even urgent jobs wait for the older ones there.';
+    return wait.isInOrder === true ? `${text} ${price}` : text;
   }
   return null;
 }

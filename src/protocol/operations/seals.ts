@@ -42,6 +42,8 @@ export const handoverWait = map({
   kind: oneOf('seal', 'loan'),
   /** The broker groups for which it waits. */
   brokerNames: list(name),
+  /** Of a loan: an order, or limits for keys, let no newer job go first. */
+  isInOrder: optional(bool),
   /** Of a seal: the queues here that still have older messages. */
   queueIds: optional(list(u16)),
 });

@@ -48,7 +48,9 @@ test.each([{ concurrency: 1 }, { perKey: { concurrency: 1 } }])(
       await lab.move('calls', 'b');
       await add(30);
       await lab.sleep(1_000);
-      expect(await lab.explain('calls', ['a', 'b'])).toContain('in broker group b wait while a uses the limit');
+      const cause = await lab.explain('calls', ['a', 'b']);
+      expect(cause).toContain('in broker group b wait while a uses the limit');
+      expect(cause?.includes('even urgent jobs wait')).toBe('perKey' in limit);
       await finish(60, 9_000);
       expect([seen.most, [...seen.finished.values()].join('')]).toEqual([1, 'a'.repeat(30) + 'b'.repeat(30)]);
     }),
