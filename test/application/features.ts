@@ -23,6 +23,7 @@ import { postponing } from './features/postponing.ts';
 import { priorities } from './features/priorities.ts';
 import { reminders } from './features/reminders.ts';
 import { removal } from './features/removal.ts';
+import { repeatedKeys } from './features/repeated-keys.ts';
 import { replies } from './features/replies.ts';
 import { retries } from './features/retries.ts';
 import { schedules } from './features/schedules.ts';
@@ -56,6 +57,7 @@ export const FEATURES: readonly Feature[] = [
   priorities,
   reminders,
   removal,
+  repeatedKeys,
   replies,
   retries,
   schedules,

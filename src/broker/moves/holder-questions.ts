@@ -6,6 +6,7 @@ import type { BrokerContext } from '../context.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import type { HasEnded } from '../schedules/overlaps.ts';
 import type { TopicState } from '../topics/state/topics.ts';
+import type { OlderKeys } from './older-keys.ts';
 import { isClosedIn, isVacated } from './remains.ts';
 
 /** What the ids of a question are: jobs, or the digests of keys of a kind. A datagram has the position in this list. */
@@ -22,13 +23,14 @@ export interface Question {
   readonly subject: (typeof SUBJECTS)[number];
   /** At most 32. */
   readonly ids: readonly string[];
-  /** The asking group is closed, and is about to take the key for the retry of a dead letter. */
+  /** The asking group is about to take the key for the retry of a dead letter, although it may belong elsewhere. */
   readonly isRetry?: boolean;
 }
 
 export interface Holders {
   /** For each key the job that has it, and for each job its own id while it is unfinished; else null. */
   readonly holders: readonly (string | null)[];
+  /** It need not be asked about the topic any more. */
   readonly isVacated: boolean;
 }
 
@@ -49,15 +51,17 @@ const digestFrom = (text: string): Uint32Array => new Uint32Array(Uint8Array.fro
  */
 export class HolderQuestions {
   readonly #parts: QuestionParts;
+  readonly #olderKeys: OlderKeys;
   readonly #open = new Map<string, (answer: LeaderNote<'holders'>) => void>();
   /** The broker groups and topics whose last question got no answer. */
   readonly #silent = new WeakMap<TopicState, Set<string>>();
   #serial = 0;
   #answering = 0;
 
-  constructor(parts: QuestionParts) {
+  constructor(parts: QuestionParts, olderKeys: OlderKeys) {
     const { context, leaderNotes } = parts;
     this.#parts = parts;
+    this.#olderKeys = olderKeys;
     leaderNotes.listen('holders', (answer) => this.#open.get(`${answer.index} ${answer.serial}`)?.(answer));
     leaderNotes.listen('askHolders', (question) => {
       if (!context.leadership.ready || this.#answering >= MAX_ANSWERING) return;
@@ -140,7 +144,10 @@ export class HolderQuestions {
         holders.push(state.jobKeys.delayedWith(topic.id, group, digestFrom(id), nowMs) ?? NO_HOLDER);
       else holders.push(state.jobKeys.blockerOf(topic.id, group, digestFrom(id), subject, nowMs) ?? NO_HOLDER);
     }
-    const vacated = Number(ids.length === 0 && isVacated(state, topic, nowMs));
+
+    const hasNone = (): boolean =>
+      isClosedIn(topic, state.brokerName) ? isVacated(state, topic, nowMs) : this.#olderKeys.haveEnded(topic);
+    const vacated = Number(ids.length === 0 && hasNone());
     leaderNotes.send('holders', { peer, topic: topic.name, group, index, serial, ids: holders, isVacated: vacated });
   }
 }

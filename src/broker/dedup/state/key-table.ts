@@ -44,6 +44,11 @@ export class KeyTable {
     return this.#size === 0 ? Number.POSITIVE_INFINITY : this.#untilAt(0);
   }
 
+  /** No window ends later. It may be that of a removed row, so replicas can differ. */
+  get lastUntilMs(): number {
+    return this.#lastUntilMs;
+  }
+
   /** @returns the row with this digest whose window is open, or NO_ROW */
   find(digest: Uint32Array, nowMs: number): number {
     if (this.#size === 0) return NO_ROW;

@@ -1,4 +1,5 @@
 import type { ErrorCode } from '../../../protocol/errors.ts';
+import { openPlaces } from '../../../protocol/open-places.ts';
 import { MAX_PARCEL_JOBS } from '../../../protocol/operations/moves.ts';
 import type { AppliedEntry } from '../../../replica/types.ts';
 import { msgIdOf } from '../../dedup/state/indexed-keys.ts';
@@ -84,6 +85,16 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
   /** The id of the message that has the key of message `i` in another broker group. */
   holderOf(batch: Uint8Array, i: number): string | undefined {
     return this.hasDuplicates ? this.#duplicates.get(msgIdOf(batch, i)) : undefined;
+  }
+
+  /** Any other broker group of the topic may have taken a key that belongs here now. */
+  keysMoved({ id, placement }: TopicState, logTimeMs: number): void {
+    const { brokerName: own } = this.#tables;
+    if (!openPlaces(placement).some(({ brokerName }) => brokerName === own)) return;
+
+    for (const { brokerName } of placement) {
+      if (brokerName !== own) rowsOf(this.formerHomes, id).set(brokerName, logTimeMs);
+    }
   }
 
   lastArrival(topicId: number): number {

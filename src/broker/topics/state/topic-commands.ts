@@ -1,5 +1,6 @@
 import type { Budget, Task } from '../../../base/task.ts';
 import type { ErrorCode } from '../../../protocol/errors.ts';
+import { keyLayoutOf } from '../../../protocol/open-places.ts';
 import type { AppliedEntry } from '../../../replica/types.ts';
 import type { TopicRecord } from '../../../routing/records.ts';
 import type { AssignableTopic } from '../../groups/state/assignment/assign.ts';
@@ -19,6 +20,8 @@ export interface TopicPorts {
   forgotten(record: TopicRecord): void;
   /** @param topicId the topic's id in this group; 0: it is not here */
   changed(record: TopicRecord, topicId: number, index: number): void;
+  /** The topic's new record gives some keys another queue. */
+  keysMoved(topic: TopicState): void;
   /** Does the long work of drop() and changed() ahead. @param after undefined: the topic will not be here */
   prepare(name: string, after: AssignableTopic | undefined, index: number, budget: Budget): Task;
 }
@@ -109,8 +112,12 @@ export class TopicCommands implements CommandHandler<typeof TOPIC_COMMANDS> {
     const { topics } = this.#ports;
     const verdict = recordFault(record) ?? topics.verdict(record, isKnown);
     const before = topics.named(record.name);
-    if (verdict === 'make' || verdict === 'change') topics.put(record);
-    else if (verdict === 'drop') {
+    if (verdict === 'make' || verdict === 'change') {
+      const movesKeys =
+        before === undefined ? record.version > 1 : keyLayoutOf(before.placement) !== keyLayoutOf(record.placement);
+      topics.put(record);
+      if (movesKeys) this.#ports.keysMoved(topics.named(record.name) as TopicState);
+    } else if (verdict === 'drop') {
       if (before !== undefined) this.#drop(before, record, index);
       else topics.addTombstone(record);
     } else return verdict === 'done' ? null : verdict;
