@@ -15,11 +15,11 @@ import { resolveConfig } from './config.ts';
 import type { Io } from './io/io.ts';
 import { nodeIo } from './io/node/io.ts';
 import { makeTemporaryDirectory } from './io/node/temporary-directory.ts';
-import { StoppableClock } from './io/stoppable-clock.ts';
 import { sleep } from './io/waits.ts';
 import { createLogger } from './metrics/logger.ts';
 import type { Server } from './server/replica-server.ts';
 import { startServer } from './server/start-server.ts';
+import { advance, TestClock } from './testing/advance.ts';
 
 export { testJob } from './testing/test-job.ts';
 export type { TestedAttempt, TestJob } from './testing/test-job-types.ts';
@@ -55,6 +55,11 @@ const OPTIONS = new Shape<TestBrokerOptions>('options of startTestBroker()', {
 export interface TestBroker extends AsyncDisposable {
   /** Address for the option `endpoints` of a client: ws://host:port. */
   readonly endpoint: string;
+  /**
+   * Moves the broker's time forwards, by up to ten years. It first waits until no worker has a job, for up to 10 s.
+   * Resolves when the delayed messages, retries and schedules that became due are in their queues.
+   */
+  advance(ms: number): Promise<void>;
   /** Stops the broker and deletes its directory. Safe to repeat. */
   stop(): Promise<void>;
 }
@@ -66,7 +71,7 @@ export interface TestBroker extends AsyncDisposable {
 export async function startTestBroker(given: TestBrokerOptions = {}): Promise<TestBroker> {
   const options = OPTIONS.read(given);
   const system = nodeIo();
-  const clock = new StoppableClock(system.clock);
+  const clock = new TestClock(system.clock);
   const io = { ...system, clock };
   const directory = await makeTemporaryDirectory('ledgermq-test-');
   let server: Server | null = null;
@@ -87,7 +92,7 @@ export async function startTestBroker(given: TestBrokerOptions = {}): Promise<Te
     await ready(io, server);
     const endpoint = `ws://${HOST}:${started.port}`;
     await makeTopics(endpoint, options.topics ?? {});
-    return { endpoint, stop, [Symbol.asyncDispose]: stop };
+    return { endpoint, advance: (ms) => advance(started.server, clock, ms), stop, [Symbol.asyncDispose]: stop };
   } catch (error) {
     await stop();
     throw error;

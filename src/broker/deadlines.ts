@@ -13,6 +13,8 @@ export interface Deadline {
   slot: number;
   /** How many ordinary deadlines due() is as expensive as; default 1. */
   readonly weight?: number;
+  /** It waits for a log time, which due() checks again. So it may be called early. */
+  readonly awaitsLogTime?: boolean;
   /** Called once, after the deadline was removed from the heap. */
   due(): void;
 }
@@ -56,6 +58,11 @@ export class Deadlines {
     last.slot = at;
     this.#up(at);
     this.#down(last.slot);
+  }
+
+  /** Log time has made a step. */
+  wakeAwaitingLogTime(): void {
+    for (const deadline of this.#heap.filter(({ awaitsLogTime }) => awaitsLogTime)) this.set(deadline, 0);
   }
 
   /** Removes all deadlines without calling due(). */

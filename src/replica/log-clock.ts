@@ -177,6 +177,12 @@ export class LogClock {
     return this.#behindSinceMs !== null || monotonic - this.#jumpedAtMs < HEARING_MS;
   }
 
+  /** Makes that step now. For a test that has set the clock of a single replica. */
+  stepNow(): void {
+    this.lead(this.nowMs());
+    this.#jumpedAtMs = Number.NEGATIVE_INFINITY;
+  }
+
   #rebase(monotonic: number): void {
     const ownOffsetMs = this.#clock.wallMs() - monotonic;
     if (ownOffsetMs - this.#ownOffsetMs > CORRECTION_MS) this.#jumpedAtMs = monotonic;

@@ -93,7 +93,12 @@ export class ControlChanges implements Lifecycle {
 
   #arm(group: string, leastMs = 1): void {
     const { deadlines, replica, state } = this.#context;
-    const deadline = this.#paused.get(group) ?? { dueMs: 0, slot: -1, due: () => this.#endPause(group) };
+    const deadline = this.#paused.get(group) ?? {
+      dueMs: 0,
+      slot: -1,
+      awaitsLogTime: true,
+      due: () => this.#endPause(group),
+    };
     this.#paused.set(group, deadline);
     const untilMs = state.controls.of(group)?.pause?.untilMs ?? UNTIL_RESUMED;
     if (untilMs === UNTIL_RESUMED) deadlines.remove(deadline);

@@ -42,6 +42,7 @@ export class ProposalLoop implements Deadline {
   #again = false;
   /** Something is due by the clock, but not by proposableLogTimeMs(): check again when entries were applied. */
   awaitsApply = false;
+  readonly awaitsLogTime = true;
   dueMs = 0;
   slot = -1;
 

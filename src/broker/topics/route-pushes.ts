@@ -67,6 +67,11 @@ export class RoutePushes implements Lifecycle {
     return this.#asked.size;
   }
 
+  /** Tells the clients of a step of log time, which they would learn only with their next ping. */
+  timeStepped(logTimeMs: number): void {
+    for (const session of this.#asked.keys()) session.push(PushKind.timeStepped, { logTimeMs });
+  }
+
   answer(session: Session, requestId: number, topics: readonly string[]): void {
     const respond = (): void => {
       const routes = this.#routesFor(session, topics);

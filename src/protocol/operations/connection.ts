@@ -16,7 +16,7 @@ const timeFields = {
   /** The replica does not lead: `logTimeMs` is the time with which it would begin. */
   isTimeEstimated: optional(bool),
 };
-const brokerTime = map(timeFields);
+export const brokerTime = map(timeFields);
 export type BrokerTime = Value<typeof brokerTime>;
 
 /** First request of a client on every connection. */

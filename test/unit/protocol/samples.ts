@@ -587,6 +587,7 @@ export const RESPONSES: { readonly [O in Exclude<keyof Responses, SendOp>]: Resp
 export const PUSHES: { readonly [K in keyof Pushes]: Pushes[K] } = {
   [PushKind.routeChanged]: { brokers: [route], topics: [topicRoute] },
   [PushKind.assignment]: assignment,
+  [PushKind.timeStepped]: { logTimeMs: 1_800_000_000_000 },
   [PushKind.groupWarning]: { group: 'g', topic: 't', text: 'retention deleted 5 messages' },
   [PushKind.groupControls]: { group: 'g', controls: { ...groupSettings, isPaused: true, isLimited: false } },
   [PushKind.goAway]: { error: 21, detail: 'stopping' },
