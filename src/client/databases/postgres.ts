@@ -7,10 +7,7 @@ import { TABLE_WORDS } from './table-name.ts';
 
 /** The required methods of a PostgreSQL client. A `PoolClient` of pg has them. */
 export interface PostgresClient {
-  query(
-    text: string,
-    values?: unknown[],
-  ): Promise<{ readonly command: string; readonly rowCount: number | null; readonly rows?: readonly unknown[] }>;
+  query(text: string, values?: unknown[]): Promise<{ readonly command: string; readonly rowCount: number | null }>;
   /** Returns the client to its pool; with true, closes it instead. */
   release(destroy?: boolean): void;
   /** Optional: clients without it do not report a lost connection as an event. */
@@ -152,7 +149,10 @@ export class PostgresTransactions<C extends PostgresClient> {
   }
 
   /** Runs a SELECT without BEGIN and COMMIT. */
-  async select(select: string, values: unknown[]): ReturnType<PostgresClient['query']> {
+  async select<Row>(
+    select: string,
+    values: unknown[],
+  ): Promise<{ readonly rowCount: number | null; readonly rows?: readonly Row[] }> {
     const client = await this.#connect();
     client.on?.('error', ignore);
     let broken = true;

@@ -349,6 +349,8 @@ export class ScriptedGroup {
       }
       case Op.producerHeartbeat:
       case Op.transactionEnd:
+      case Op.transactionJoin:
+      case Op.transactionList:
       case Op.transactionOutcomes: {
         const answer = this.transactions(request) ?? 'UNKNOWN_OPERATION';
         connection.send(

@@ -101,6 +101,21 @@ describe('transactions', () => {
     expect(await problems()).toEqual([]);
   });
 
+  test('that hold others up are a problem before their first check', async () => {
+    const [, second] = [1, 2].map((idLow) => {
+      const batch = makeBatch({ half: 'shop', producerId: idLow, idLow, orderingKey: 'ann', immunity: '600' });
+      broker.sent(session, 'jobs', 0, batch);
+      const { halves } = broker.ask(session, Op.transactionList, { producerGroup: '', after: -1, limit: 2 });
+      broker.ask(session, Op.transactionJoin, halves.at(-1) as HalfDescription);
+      return halves.at(-1) as HalfDescription;
+    });
+    broker.ask(session, Op.transactionEnd, { ...(second as HalfDescription), outcome: 'commit', source: 'producer' });
+    pass(7_000);
+    expect(await problems()).toEqual([]);
+    pass(30_000);
+    expect(await problems()).toEqual(only(/has not ended 1 transaction.*They hold up 1 committed message/));
+  });
+
   test('with a producer may outlast their first check', async () => {
     begin();
     heartbeat();

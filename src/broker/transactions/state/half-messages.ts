@@ -54,7 +54,7 @@ export class HalfMessages implements PendingReferences {
   }
 
   /** In the order of the log. */
-  all(): MapIterator<HalfMessage> {
+  all(): IterableIterator<HalfMessage> {
     return this.#byTransaction.values();
   }
 
@@ -79,7 +79,7 @@ export class HalfMessages implements PendingReferences {
 
   /** The message whose bytes the entry at a position has. A copy is not found by its number, so this may pass over all. */
   at(position: number): HalfMessage | undefined {
-    return this.get(position) ?? this.all().find((half) => half.position === position);
+    return this.get(position) ?? [...this.all()].find((half) => half.position === position);
   }
 
   isOpenAt(position: number): boolean {

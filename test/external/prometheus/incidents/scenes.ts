@@ -11,7 +11,7 @@ export const SMALL_LOG = { segmentBytes: 512 * KIB, snapshotIntervalBytes: 512 *
 /** Segments of zeros would be compressed. */
 export const NOISE = Buffer.concat(Array.from({ length: 1_000 }, (_, at) => hash('sha512', String(at), 'buffer')));
 
-function transaction(checkLocalTransaction: () => 'commit'): Incident['begin'] {
+function transaction(checkLocalTransaction: () => 'commit' | 'unknown'): Incident['begin'] {
   return async (it, { client }) => {
     await it.consume(() => {});
     const producer = client.transactionProducer({ group: it.name, checkLocalTransaction });

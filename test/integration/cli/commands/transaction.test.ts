@@ -1,5 +1,9 @@
+import { mkdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
 import { expect, onTestFinished, test } from 'vitest';
-import { SecureBroker } from '../../reader/secure-broker.ts';
+import { SqliteOutcomes } from '../../../../src/index.ts';
+import { linesIn, SecureBroker } from '../../reader/secure-broker.ts';
 
 test('rollback --group ends the open transactions of one producer group', async () => {
   const broker = await SecureBroker.start();
@@ -19,4 +23,45 @@ test('rollback --group ends the open transactions of one producer group', async 
     exit: 0,
     stderr: expect.stringContaining('no open transaction'),
   });
+});
+
+test('a held message is listed, salvaged and replayed, stops a growth, and follows the decision by hand', async () => {
+  const broker = await SecureBroker.start((directory) => {
+    mkdirSync(join(directory, 'archive'));
+    return { archiveUrl: join(directory, 'archive'), archiveKeyFile: 'none' };
+  });
+  onTestFinished(() => broker.stop());
+  for (const topic of ['orders', 'copy']) await broker.cli('topic', 'create', topic);
+  const bodiesIn = async (topic: string) => (await broker.exported(topic)).map(({ body }) => body);
+
+  const database = new DatabaseSync(':memory:');
+  const store = new SqliteOutcomes(database);
+  const producer = broker.client.databaseProducer({ group: 'shop', store, deliveryTimeoutMs: 3_000 });
+  const message = (body: string) => ({ topic: 'orders', orderingKey: 'ann', body });
+  const resumed = Promise.withResolvers<void>();
+  const slow = producer.sendInOwnTransaction(async (prepare) => {
+    database.exec(await prepare(message('paid'), { checkImmunityTimeInSeconds: 600 }));
+    await producer.sendInTransaction(message('shipped'), () => undefined);
+    await resumed.promise;
+  });
+  const list = async () => (await broker.cli('transaction', 'list')).stdout;
+  await expect.poll(list).toContain('undecided, holds up 1');
+  const id = `${(await broker.client.admin().pendingTransactions())[0]?.transactionId}`;
+  expect(await list()).toContain(`committed, behind ${id}`);
+
+  await broker.cli('archive', 'sync');
+  const salvaged = await broker.cli('log', 'salvage', broker.path('archive'), '--topic', 'orders');
+  expect(linesIn(salvaged.stdout)).toMatchObject([{ body: 'shipped', offset: null }]);
+  expect(salvaged.stderr).toContain('1 half messages are left out');
+  const from = ['--from', broker.path('archive'), '--progress-file', broker.path('progress')];
+  await broker.cli('archive', 'replay', 'orders', ...from, '--into', 'copy', '--waiting');
+  expect(await bodiesIn('copy')).toEqual(['shipped']);
+
+  const grown = await broker.cli('topic', 'update', 'orders', '--queues', '16');
+  expect(grown).toMatchObject({ exit: 1, stderr: expect.stringContaining(id) });
+
+  await broker.cli('transaction', 'commit', id);
+  await expect.poll(() => bodiesIn('orders')).toEqual(['paid', 'shipped']);
+  resumed.resolve();
+  await slow;
 });

@@ -1,5 +1,5 @@
 import { create } from '@bufbuild/protobuf';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { GatewayCluster } from '../../../../src/gateway/rocketmq/cluster.ts';
 import type { ClientCall, Command, RocketMqClient } from '../../../../src/gateway/rocketmq/grpc/client-call.ts';
 import {
@@ -127,6 +127,11 @@ test('checks reach a client that can answer, whichever gateway it uses', async (
   }
   // From now on, it is known which of them uses transactions.
   a.transactions.published({ cluster: a.cluster } as ClientCall, [TOPIC]);
+  const asked = vi.spyOn(b.cluster.core, 'askLeader');
   const second = await begin('second');
   expect(await next(1)).toEqual([['able', 'second', second]]);
+  // The client says "unknown" by silence, so the gateway says it for the client.
+  await expect
+    .poll(() => asked.mock.calls.map(([, , body]) => body))
+    .toContainEqual(expect.objectContaining({ messageId: second.split('-')[0], outcome: 'unknown', source: 'check' }));
 });

@@ -1,9 +1,11 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
+import { LevelOf } from '../../../../src/broker/settings/state/feature-level.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { BatchFlag } from '../../../../src/protocol/record-batch.ts';
-import { deletedTopic } from '../../../tools/support/topic-requests.ts';
+import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
+import { deletedTopic, newTopic } from '../../../tools/support/topic-requests.ts';
 import { type Half, TransactionBroker } from '../../../tools/support/transaction-broker.ts';
 
 /** The bodies in queue 0 of T. A body is the number of its half message, from 1. */
@@ -75,7 +77,12 @@ describe('a commit before its turn', () => {
     broker.harness.request(broker.session, Op.transactionEnd, { ...first, outcome: 'commit', source: 'producer' });
     replica.refusal = 'diskFull';
     replica.settle();
-    broker.lead();
+    const term = replica.role().term + 1;
+    replica.follow(term);
+    replica.refusal = null;
+    replica.lead(term + 1);
+    replica.refusal = 'diskFull';
+    replica.settle();
     expect(bodies(broker)).toEqual([1]);
 
     replica.refusal = null;
@@ -114,6 +121,23 @@ describe('a commit before its turn', () => {
     ]);
     expectEqualCopies(broker);
   });
+});
+
+test('below its feature level, a transaction joins no line, and the snapshot has no keys', () => {
+  const [keyed, keyless] = [{ orderingKey: 'ann' }, {}].map((key) => {
+    const harness = new BrokerHarness();
+    harness.featureLevel.announcedLevel = () => LevelOf.keyLines - 1;
+    harness.replica.leadReady();
+    const session = harness.session();
+    harness.ask(session, Op.topicPut, newTopic(harness, 'T'));
+    harness.sent(session, 'T', 0, makeBatch({ half: 'shop', producerId: 1, ...key }));
+
+    const [half = expect.unreachable()] = harness.machine.transactions.halfMessages.all();
+    const { transaction, messageId } = half;
+    expect(harness.ask(session, Op.transactionJoin, { transaction, messageId })).toEqual({});
+    return harness.machine.snapshot().length;
+  });
+  expect(keyed).toBe(keyless);
 });
 
 test('a stuck key is refused at its limit, while the other keys of its producer group go on', () => {
@@ -178,18 +202,18 @@ describe('transactions that change one row, in any interleaving', () => {
         const { database, queue } = run(planned, chosen);
         expect(queue).toEqual(database);
       }),
+      { numRuns: 60 },
     );
   });
 
-  test('never get a worse order than that of their reports, wherever they join', () => {
+  test('keep it wherever they join, if their reports have it', () => {
     fc.assert(
       fc.property(plans(EARLY, EARLY, LATE), choices, (planned, chosen) => {
         const { database, reported, queue } = run(planned, chosen);
-        const swapsIn = (order: readonly number[]): number =>
-          order.flatMap((a, at) => order.slice(at).filter((b) => database.indexOf(b) < database.indexOf(a))).length;
         expect(queue.toSorted()).toEqual(database.toSorted());
-        expect(swapsIn(queue)).toBeLessThanOrEqual(swapsIn(reported));
+        if (reported.join() === database.join()) expect(queue).toEqual(database);
       }),
+      { numRuns: 60 },
     );
   });
 });

@@ -264,6 +264,27 @@ test('another producer of the group is asked for the outcome that a dead one owe
   await expect.poll(() => textAt('checks'), PATIENT).toBe('paid');
 });
 
+test.each([
+  ['counts', '', ['1', '2', '3']],
+  ['does not count if the check has thrown', 'checkLocalTransactionState Exception: no database', ['1', '1', '1']],
+])('the answer UNKNOW %s', async (_, remark, numbers) => {
+  const group = `unsure${remark.length}`;
+  await using producer = new TestClient(broker.port + 3, { remark });
+  await producer.ask('sendMessageV2', header('checks', { TRAN_MSG: 'true', PGROUP: group, UNIQ_KEY: group }), 'paid');
+
+  // A check is repeated with its number if the answer comes after it.
+  const seen: string[] = [];
+  while (seen.length < numbers.length) {
+    await expect.poll(() => producer.notified.length, PATIENT).toBeGreaterThan(0);
+    const { fields, body } = producer.notified.shift() as Frame;
+    const number = `${decodeMessages(body)[0]?.properties['TRANSACTION_CHECK_TIMES']}`;
+    if (remark !== '' || number !== seen.at(-1)) seen.push(number);
+    const answer = { ...fields, producerGroup: group, commitOrRollback: 0, fromTransactionCheck: true };
+    await producer.ask('endTransaction', answer);
+  }
+  expect(seen).toEqual(numbers);
+});
+
 test('in a secured cluster, each request needs TLS, the signature of a user and its permission', async () => {
   const ca = authority();
   const pair = ca.issue({ names: ['localhost'] });

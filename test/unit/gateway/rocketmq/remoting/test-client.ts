@@ -13,6 +13,8 @@ export interface ClientOptions {
   /** Default: that of 5.3.3. */
   readonly version?: number;
   readonly tls?: boolean;
+  /** Of each request. */
+  readonly remark?: string;
   readonly login?: readonly [user: string, secret: string];
 }
 
@@ -64,7 +66,7 @@ export class TestClient {
   }
 
   #write(name: RequestName | number, flag: number, given: TestFields, content: TestBody): number {
-    const { isBinary = false, language = 'JAVA', version = 479, login } = this.#options;
+    const { isBinary = false, language = 'JAVA', version = 479, remark = '', login } = this.#options;
     const body = Buffer.isBuffer(content)
       ? content
       : Buffer.from(typeof content === 'string' ? content : JSON.stringify(content));
@@ -76,7 +78,7 @@ export class TestClient {
       fields['Signature'] = signed.update(body).digest('base64');
     }
     const code = typeof name === 'number' ? name : RequestCode[name];
-    const head = { isBinary, code, language, version, opaque: ++this.#opaque, flag, remark: '', fields };
+    const head = { isBinary, code, language, version, opaque: ++this.#opaque, flag, remark, fields };
     this.socket.write(Buffer.concat([encodeHead(head, body.length), body]));
     return head.opaque;
   }
