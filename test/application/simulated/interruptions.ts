@@ -7,6 +7,7 @@ import { ADMIN } from '../../../src/protocol/access/user.ts';
 import { SEAL_MS } from '../../../src/protocol/operations/seals.ts';
 import { Op, operationOf, type RequestOp } from '../../../src/protocol/operations.ts';
 import { killedLeader } from './incidents.ts';
+import { START_PRODUCERS } from '../streams/subscriptions.ts';
 import type { Scene } from './scene.ts';
 
 const HOST = 'terminal';
@@ -76,6 +77,7 @@ export class Interruptions {
     if (!(how instanceof LedgerError)) throw how;
     if (how.code !== 'IN_PROGRESS' && beganMs > this.#lastMs + SETTLED_MS) throw how;
     log(`  the command fails: ${how.message}`);
+    if (how.code === 'IN_PROGRESS') this.#scene.application.setup.flags.add(START_PRODUCERS);
     return false;
   }
 

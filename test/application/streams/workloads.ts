@@ -14,6 +14,7 @@ import {
   withoutFailedRuns,
 } from './audits.ts';
 import { ACCOUNTING, batchWaitOf, ORDERS, type OrderEvent, READERS } from './readers.ts';
+import { subscriptions } from './subscriptions.ts';
 import { waitingRetries } from './waiting-retries.ts';
 
 export const CUSTOMERS = Array.from({ length: 8 }, (_, at) => `customer-${at + 1}`);
@@ -24,6 +25,7 @@ type Decision = 'commit' | 'rollback';
 export const streamWorkloads = (application: Application, rewinds: readonly Rewind[], random: Prng): Workload[] => [
   events(application, rewinds, random.fork()),
   transactions(application, random.fork()),
+  subscriptions(application, random.fork()),
   waitingRetries(application),
 ];
 
