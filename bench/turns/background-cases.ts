@@ -74,7 +74,8 @@ const trimPlanning: Case = (size) => {
     replica: { logTimeMs: () => NOW_MS },
   } as unknown as BrokerContext;
   const planner = new RetentionPlanner(context, { of: () => [] } as unknown as WaitingReferences);
-  return (watch) => watch.turnsOf(() => planner.plan(2 ** 41, SEGMENT_BYTES));
+  const room = { maxUnits: StateLimits.maxRetainedUnits, unreadBytes: 0 };
+  return (watch) => watch.turnsOf(() => planner.plan(2 ** 41, SEGMENT_BYTES, room));
 };
 
 /** As after an outage. */

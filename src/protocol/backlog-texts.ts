@@ -1,6 +1,12 @@
 import { counted } from '../base/counted.ts';
 import { DLQ_TOPIC_PREFIX, isDlqTopic, isRetryTopic, RESULTS_TOPIC } from './names.ts';
-import { type DropCause, type DroppedMessages, EXTENDED_RETENTION, type OldBacklog } from './operations/backlogs.ts';
+import {
+  type DropCause,
+  type DroppedMessages,
+  EXTENDED_RETENTION,
+  type OldBacklog,
+  UNREAD,
+} from './operations/backlogs.ts';
 import type { LostResults } from './operations/retentions.ts';
 
 /* Errors, warnings of clients and findings describe a backlog in the same words. */
@@ -30,10 +36,16 @@ const CAUSES: Readonly<Record<DropCause, string>> = {
   disk: 'the disks were nearly full. Add space; with the backlog policy keep and without retentionDiskPercent, sends are refused instead',
 };
 
+/** The ways to end the state of an unread topic; without a full stop. */
+export const unreadRemedy = (topic: string): string =>
+  `Start a consumer, or keep them all for workers with \`ledgermq topic create ${topic} --workers\`. If no group needs them, run \`ledgermq retention backlog drop --topic ${topic}\``;
+
 export function dropText({ group, topic, messages, logTimeMs, cause }: DroppedMessages): string {
   const time = new Date(logTimeMs).toISOString();
+  if (group === UNREAD)
+    return `retention deleted ${counted(messages, 'message')} of ${topic}, which no consumer has read yet, last at ${time}: the quota of unread topics or the disks had no room for them. ${unreadRemedy(topic)}`;
   if (group === EXTENDED_RETENTION)
-    return `retention deleted ${counted(messages, 'message')} of ${topic} before the end of their longer retention, last at ${time}: the disks had no room for them, or the broker group had reached its limit of kept batches. Add space or a broker group, or lower the sizes that \`ledgermq retention list\` shows`;
+    return `retention deleted ${counted(messages, 'message')} of ${topic} before the end of their longer retention, last at ${time}: the disks had no room for them, or the broker group had reached its limit of kept runs. Add space or a broker group, or lower the sizes that \`ledgermq retention list\` shows`;
   return `retention deleted ${counted(messages, 'message')} of ${topic} that consumer group ${group} had not finished, last at ${time}: ${CAUSES[cause]}`;
 }
 

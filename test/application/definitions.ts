@@ -1,5 +1,6 @@
 import type { PermissionEntry } from '../../src/index.ts';
 import { BROKER_GROUPS, DESERTED, type Queue } from './queues.ts';
+import { SIGNUPS } from './streams/late-consumer.ts';
 import { ORDERS, READERS } from './streams/readers.ts';
 import { REMINDERS } from './streams/waiting-retries.ts';
 
@@ -16,8 +17,8 @@ export type User = (typeof USERS)[number];
 function permissionsOf(queues: readonly Queue[]): Record<User, PermissionEntry[]> {
   const names = queues.map(({ name }) => name);
   const replies = repliesOf(queues);
-  const topics = [...names, ORDERS, REMINDERS];
-  const groups = [...names, REMINDERS, ...new Set(READERS.map(({ group }) => group))];
+  const topics = [...names, ORDERS, REMINDERS, SIGNUPS];
+  const groups = [...names, REMINDERS, SIGNUPS, ...new Set(READERS.map(({ group }) => group))];
   return {
     web: [...allow(['Pub'], 'Topic', topics), ...allow(['Get'], 'Group', names), ...allow(['Sub'], 'Topic', replies)],
     webhook: allow(['Pub'], 'Topic', [...names, DESERTED]),
@@ -47,7 +48,9 @@ function topicOf({ name, isSpread, priorities }: Queue): Topic {
 export const definitionsOf = (queues: readonly Queue[]) => ({
   topics: [
     ...queues.map(topicOf),
-    ...[...repliesOf(queues), ORDERS, REMINDERS, DESERTED].map((name): Topic => ({ name, queues: inEachGroup(2) })),
+    ...[...repliesOf(queues), ORDERS, REMINDERS, SIGNUPS, DESERTED].map(
+      (name): Topic => ({ name, queues: inEachGroup(2) }),
+    ),
   ],
   jobQueues: [...queues.map(({ name }) => name), DESERTED].map((topic) => ({ topic })),
   groupLimits: queues.flatMap(({ name, isSpread, limit }) =>

@@ -1,6 +1,6 @@
 import type { Clock } from '../../io/clock.ts';
 import type { OldBacklog } from '../../protocol/operations/backlogs.ts';
-import type { HandlerError, UnreadTopic } from '../../protocol/operations/diagnosis.ts';
+import type { HandlerError } from '../../protocol/operations/diagnosis.ts';
 import type { GroupState } from '../groups/state/groups.ts';
 import { AttemptTable } from '../jobs/health/attempts.ts';
 import type { Lifecycle } from '../lifecycle.ts';
@@ -37,9 +37,8 @@ export class Observations implements Lifecycle {
   /** Lasting faults that are logged once. */
   readonly warned: Episodes<null>;
   readonly skipped = new SkippedStarts();
-  /** The last results of BacklogWatch. */
+  /** The last result of BacklogWatch. */
   oldBacklogs: readonly OldBacklog[] = [];
-  unreadTopics: readonly UnreadTopic[] = [];
   /** Why the last check of retention did not trim the log; null: it did, or there was none. */
   retentionWait: Wait | null = null;
   /** Retention is copying messages for a trim. */
@@ -86,7 +85,6 @@ export class Observations implements Lifecycle {
     this.retentionWait = null;
     this.isStepping = false;
     this.disksStopWorkers = false;
-    this.unreadTopics = [];
     this.expired = new WeakMap();
     this.filtered = new WeakMap();
   }

@@ -1,6 +1,6 @@
 import { Argument, type Command } from 'commander';
 import { backlogPolicies, clearDrops, drops, setBacklogPolicy } from '../../client/admin/backlog-policies.ts';
-import { ALL_TOPICS, type BacklogPolicy, EXTENDED_RETENTION } from '../../protocol/operations/backlogs.ts';
+import { ALL_TOPICS, type BacklogPolicy, isOfTopic } from '../../protocol/operations/backlogs.ts';
 import { AdminSession } from '../connection/admin-session.ts';
 import { type Context, rethrowAsUsage } from '../context.ts';
 import { type ClientFlags, withClientFlags } from '../input/options.ts';
@@ -29,7 +29,7 @@ export function registerBacklog(retention: Command, context: Context): void {
     );
   sub(
     'drops',
-    'Lists the messages that retention has deleted before a consumer group had finished them, or before their longer retention ended.',
+    'Lists the messages that retention has deleted before a consumer group had finished them, before their longer retention ended (%RETENTION%), or before their topic had a reader (%UNREAD%).',
   )
     .option('--clear <group>', 'remove the records of this consumer group, which ends their alert and their finding')
     .action((flags: DropFlags) =>
@@ -81,7 +81,7 @@ async function listDrops(context: Context, flags: ClientFlags): Promise<void> {
 async function clear(context: Context, group: string, flags: ClientFlags): Promise<void> {
   using session = await AdminSession.open(context, flags);
   const { done, failed } = await clearDrops(session.groups(), group);
-  if (group !== EXTENDED_RETENTION) await warnIfMistyped(context, flags, 'consumer group', group);
+  if (!isOfTopic(group)) await warnIfMistyped(context, flags, 'consumer group', group);
   if (flags.json) writeJson(context, { group, done, failed: failedGroups(failed) });
   else write(context, `drops of ${group}: cleared at ${listed(done)}\n`);
   endWith(context, failed);

@@ -4,13 +4,21 @@ import { ReceivedBatch } from '../../client/message.ts';
 import type { MessageQueue } from '../../client/message-queue.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { topicNotFound } from '../../protocol/names.ts';
+import { LOOKING_MEMBER } from '../../protocol/operations/pull.ts';
 import { Op } from '../../protocol/operations.ts';
 import type { Cursor } from '../../reader/stored-batches.ts';
 import type { TimeRange } from '../../reader/topic-survey.ts';
 import type { AdminSession } from '../connection/admin-session.ts';
 import type { LineMaker, MessageLine, Placed } from './message-line.ts';
 
-const PULL = { maxBytes: 1024 * 1024, maxMessages: 4_096, waitMs: 0, group: '', member: '', epoch: 0 } as const;
+const PULL = {
+  maxBytes: 1024 * 1024,
+  maxMessages: 4_096,
+  waitMs: 0,
+  group: '',
+  member: LOOKING_MEMBER,
+  epoch: 0,
+} as const;
 
 /** The offsets [from, to) of a queue. */
 export interface QueuePart extends MessageQueue {

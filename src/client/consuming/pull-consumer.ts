@@ -1,4 +1,5 @@
 import { itemError } from '../../protocol/item-errors.ts';
+import { LOOKING_MEMBER } from '../../protocol/operations/pull.ts';
 import { Op } from '../../protocol/operations.ts';
 import { detachFew } from '../arrival.ts';
 import type { ClientCore } from '../client-core.ts';
@@ -33,11 +34,18 @@ const DEFAULT_MAX_BYTES = 1024 * 1024;
 export class PullConsumer {
   readonly #core: ClientCore;
   readonly #recipient: Recipient;
+  #member = '';
 
   /** @internal */
   constructor(core: ClientCore) {
     this.#core = core;
     this.#recipient = new Recipient(core);
+  }
+
+  /** @internal For operators' tools: the brokers do not count its pulls as those of a topic's reader. */
+  onlyLooking(): this {
+    this.#member = LOOKING_MEMBER;
+    return this;
   }
 
   /** All queues of a topic in a stable order. @throws LedgerError TOPIC_NOT_FOUND, NO_ROUTE */
@@ -58,7 +66,7 @@ export class PullConsumer {
     } = PULL_OPTIONS.read(options);
     const filter = messageFilter(wish.filter, wish.sql);
     const { topic, queueId, brokerName } = QUEUE.read(queue, 'queue');
-    const plain = { group: '', member: '', epoch: 0, ...pullFilter(filter) };
+    const plain = { group: '', member: this.#member, epoch: 0, ...pullFilter(filter) };
     const request = { topic, queueId, offset, maxBytes, maxMessages, waitMs, ...plain };
     const { body, raw } = await this.#core.askLeader(brokerName, Op.pull, request, waitMs + ANSWER_GRACE_MS);
     const messages: ReceivedMessage[] = [];

@@ -148,7 +148,7 @@ function adviceOf(
     ...crashAdvice(queues.values()).slice(0, MAX_LISTED),
     ...loginAdvice(diagnosis, causes, listed),
     ...resultAdvice(diagnosis),
-    ...unreadAdvice(diagnosis.unread),
+    ...unreadAdvice(diagnosis.unreadTopics),
   ];
 }
 
@@ -158,7 +158,7 @@ function storageFindings(diagnosis: ClusterDiagnosis): Finding[] {
     ...trimFindings(diagnosis),
     ...resultFindings(diagnosis),
     ...policyFindings(diagnosis),
-    ...unreadFindings(diagnosis.unread).slice(0, MAX_LISTED),
+    ...unreadFindings(diagnosis).slice(0, MAX_LISTED),
   ];
 }
 

@@ -1,11 +1,11 @@
-import { backlogText, dropText } from '../../protocol/backlog-texts.ts';
+import { backlogText, dropText, unreadRemedy } from '../../protocol/backlog-texts.ts';
 import {
   ALL_TOPICS,
   type BacklogPolicy,
   type BacklogStatus,
   EXTENDED_RETENTION,
+  UNREAD,
 } from '../../protocol/operations/backlogs.ts';
-import type { UnreadTopic } from '../../protocol/operations/diagnosis.ts';
 import type { ClusterDiagnosis } from './diagnosis.ts';
 import type { Finding } from './finding.ts';
 
@@ -29,7 +29,7 @@ export function backlogFindings(diagnosis: Diagnosed): Finding[] {
     object: group,
     link: { page: 'group', name: group },
   });
-  const drops = statuses.flatMap((status) => status.drops);
+  const drops = statuses.flatMap((status) => status.drops).filter(({ group }) => group !== UNREAD);
   const dropped = [...Map.groupBy(drops, ({ group }) => group)].map(([group, own]): Finding => {
     const last = own.reduce((a, b) => (b.logTimeMs > a.logTimeMs ? b : a));
     const messages = own.reduce((sum, drop) => sum + (drop.topic === last.topic ? drop.messages : 0), 0);
@@ -104,30 +104,29 @@ export function policyFindings(diagnosis: Diagnosed): Finding[] {
   ];
 }
 
-const unreadRemedy = (topic: string): string =>
-  `Start a consumer, or keep them for workers with \`ledgermq topic create ${topic} --workers\`. If no group needs them, run \`ledgermq retention backlog drop --topic ${topic}\`.`;
-
-/** Topics without a consumer group whose messages retention deletes soon. */
-export function unreadFindings(unread: readonly UnreadTopic[]): Finding[] {
-  return unread
-    .filter(({ isExpiring }) => isExpiring)
-    .map(({ topic, messages, ageMs }) => ({
+/** Recent drops of unread topics. Many services publish events that nobody wants yet, so these are only warnings. */
+export function unreadFindings(diagnosis: Diagnosed): Finding[] {
+  const drops = statusesOf(diagnosis).flatMap((status) => status.drops.filter(({ group }) => group === UNREAD));
+  return [...Map.groupBy(drops, ({ topic }) => topic)].map(([topic, own]): Finding => {
+    const last = own.reduce((a, b) => (b.logTimeMs > a.logTimeMs ? b : a));
+    const messages = own.reduce((sum, drop) => sum + drop.messages, 0);
+    return {
       kind: 'topicUnread',
       severity: 'warning',
-      title: 'No consumer group',
+      title: 'Unread messages deleted',
       object: topic,
       link: { page: 'topic', name: topic },
-      forMs: ageMs,
-      remedy: `Retention will delete its ${messages} messages, of which the oldest has waited for ${Math.floor(ageMs / HOUR_MS)} h. ${unreadRemedy(topic)}`,
-    }));
+      remedy: `The brokers' ${dropText({ ...last, messages })}. \`ledgermq retention drops --clear ${UNREAD}\` ends this report.`,
+      seenAtMs: Math.min(...own.map(({ logTimeMs }) => logTimeMs)),
+    };
+  });
 }
 
-/** The other topics without a group. Their first consumer may be about to start, so this is no problem yet. */
-export function unreadAdvice(unread: readonly UnreadTopic[]): string[] {
-  const names = unread.flatMap(({ topic, isExpiring }) => (isExpiring ? [] : [topic]));
-  if (names.length === 0) return [];
-  const shown = `${names.slice(0, MAX_NAMED_TOPICS).join(', ')}${names.length > MAX_NAMED_TOPICS ? ', …' : ''}`;
+/** The first consumer of these topics may be about to start, so they are no problem. */
+export function unreadAdvice(topics: readonly string[]): string[] {
+  if (topics.length === 0) return [];
+  const shown = `${topics.slice(0, MAX_NAMED_TOPICS).join(', ')}${topics.length > MAX_NAMED_TOPICS ? ', …' : ''}`;
   return [
-    `No consumer group reads ${shown}, so retention will not keep the messages there. ${unreadRemedy(names.length === 1 ? shown : 'NAME')}`,
+    `No consumer has read ${shown}, so the messages there stay beyond the usual retention, within a quota. ${unreadRemedy(topics.length === 1 ? shown : 'NAME')}.`,
   ];
 }

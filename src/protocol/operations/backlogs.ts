@@ -9,6 +9,10 @@ export const ALL_TOPICS = '*';
 
 /** In place of a consumer group, in a drop: the messages were deleted before their extended retention had ended. */
 export const EXTENDED_RETENTION = '%RETENTION%';
+/** The same: they were deleted before their topic had a reader. */
+export const UNREAD = '%UNREAD%';
+/** Whether the group of a drop is one of these. */
+export const isOfTopic = (group: string): boolean => group === EXTENDED_RETENTION || group === UNREAD;
 
 const backlogPolicy = oneOf('keep', 'drop');
 /** Whether retention keeps the messages that a consumer group has not finished, or deletes them like consumed ones. */

@@ -95,10 +95,6 @@ export type OutOfRoom = Value<typeof outOfRoom>;
 const unfair = map({ group: name, topic: name, forMs: optional(u53) });
 export type Unfair = Value<typeof unfair>;
 
-/** A topic with messages that no consumer group reads. `isExpiring`: retention deletes the oldest soon. */
-const unreadTopic = map({ topic: name, messages: u53, ageMs: u53, isExpiring: bool });
-export type UnreadTopic = Value<typeof unreadTopic>;
-
 const diagnosis = map({
   /** Of the last minutes. */
   refusals: optional(list(refused, MAX_DIAGNOSED)),
@@ -127,8 +123,8 @@ const diagnosis = map({
   lettersOfDeleted: optional(list(map({ group: name, letters: u53 }), MAX_DIAGNOSED)),
   /** For how long groups have got dead letters, with less than ten minutes between them. */
   deaths: optional(list(map({ group: name, forMs: u53 }), MAX_DIAGNOSED)),
-  /** The oldest first. */
-  unread: optional(list(unreadTopic, MAX_DIAGNOSED)),
+  /** Topics whose messages are kept for their first reader. */
+  unreadTopics: optional(list(name, MAX_DIAGNOSED)),
   /** Missing: the log is near none of its limits. */
   expiring: optional(expiring),
   /** Why retention cannot free disks that are short of space. `cause` is a text with the remedy. */

@@ -4,6 +4,9 @@ import { BATCH_FIELDS, batchesOfFlat, flat, flattenBatches } from './flat.ts';
 import { namedBatches } from './messages.ts';
 import { type BodyCodec, name, operation } from './operation.ts';
 
+/** The member of a pull without a group that only shows messages to an operator. It leaves an unread topic unread. */
+export const LOOKING_MEMBER = '%LOOK%';
+
 export interface PullRequest {
   readonly topic: string;
   readonly queueId: number;

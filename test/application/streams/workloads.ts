@@ -13,6 +13,7 @@ import {
   type Rewind,
   withoutFailedRuns,
 } from './audits.ts';
+import { lateConsumer } from './late-consumer.ts';
 import { ACCOUNTING, batchWaitOf, ORDERS, type OrderEvent, READERS } from './readers.ts';
 import { subscriptions } from './subscriptions.ts';
 import { waitingRetries } from './waiting-retries.ts';
@@ -27,6 +28,7 @@ export const streamWorkloads = (application: Application, rewinds: readonly Rewi
   transactions(application, random.fork()),
   subscriptions(application, random.fork()),
   waitingRetries(application),
+  lateConsumer(application),
 ];
 
 /** Enters an event into the account, with a copy for each reader. */

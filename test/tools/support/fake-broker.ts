@@ -299,6 +299,12 @@ export class BrokerHarness {
     });
   }
 
+  /** Gives a topic a reader without a backlog, so that retention deletes its messages with the log. */
+  markRead(topic: string): void {
+    this.pull(this.session(), { topic });
+    this.replica.settle();
+  }
+
   join(session: FakeSession, group: string, member: string, topics: string[] = ['T']): Responses[typeof Op.groupJoin] {
     return this.ask(session, Op.groupJoin, { group, member, topics, strategy: 'sticky', sessionTimeoutMs: 10_000 });
   }

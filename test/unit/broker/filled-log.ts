@@ -29,6 +29,7 @@ export class FilledLog extends TimerHarness {
 
   constructor(disk?: ManualDisk) {
     super({ T: 2, U: 1 }, SEGMENT, {}, disk);
+    for (const topic of ['T', 'U']) this.broker.markRead(topic);
   }
 
   get start(): number {

@@ -70,13 +70,18 @@ test('a kept backlog is about to be lost only near a limit that an operator has 
   ]).toEqual([0, 1, 1]);
 });
 
-test('a topic without a group is a note, and a problem when its messages expire', () => {
-  const unread = [
-    { topic: 'invoices', messages: 40, ageMs: 40 * 3_600_000, isExpiring: true },
-    { topic: 'mails', messages: 1, ageMs: 0, isExpiring: false },
-  ];
-  expect(unreadFindings(unread)).toMatchObject([
-    { object: 'invoices', remedy: expect.stringContaining('topic create invoices --workers') },
+test('an unread topic is a note, and a warning when it has lost messages', () => {
+  const drops = [{ group: '%UNREAD%', topic: 'invoices', messages: 40, logTimeMs: 5, cause: 'disk' } as const];
+  const diagnosis = diagnosed({ drops }, { drops });
+  expect([backlogFindings(diagnosis), unreadFindings(diagnosis)]).toMatchObject([
+    [],
+    [
+      {
+        object: 'invoices',
+        severity: 'warning',
+        remedy: expect.stringMatching(/80 messages.*create invoices --workers/),
+      },
+    ],
   ]);
-  expect(unreadAdvice(unread)).toEqual([expect.stringContaining('No consumer group reads mails,')]);
+  expect(unreadAdvice(['mails'])).toEqual([expect.stringContaining('No consumer has read mails,')]);
 });

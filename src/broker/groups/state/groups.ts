@@ -117,6 +117,8 @@ export class Groups {
    * or the state was replaced. Not part of the state.
    */
   rewinds = 0;
+  /** Called when a group gets an offset in a queue in which it had none. */
+  onBegin: ((group: string, topicId: number) => void) | null = null;
   /** Result of the last preparation. Its entry uses it, unless the entry is refused or is a repetition. */
   #prepared: {
     readonly index: number;
@@ -484,6 +486,7 @@ export class Groups {
   #countOffset({ name }: GroupState, topicId: number): void {
     this.#offsetCount++;
     this.rewinds++;
+    this.onBegin?.(name, topicId);
     const known = this.#consumers.get(topicId);
     if (known !== name && known !== null) this.#consumers.set(topicId, known === undefined ? name : null);
   }

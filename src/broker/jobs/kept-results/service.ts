@@ -10,7 +10,6 @@ import type { Lifecycle } from '../../lifecycle.ts';
 import type { PendingCommands } from '../../proposals/pending-commands.ts';
 import type { DiskGuard } from '../../retention/disk-guard.ts';
 import { DISK_THRESHOLDS } from '../../retention/disk-thresholds.ts';
-import { DEFAULT_RESULTS } from '../../retention/extended/state/retentions.ts';
 import type { TopicState } from '../../topics/state/topics.ts';
 import type { ReaderParts } from './kept-reader.ts';
 import { batchesOf } from './result-batch.ts';
@@ -20,8 +19,6 @@ import { type Round, UnpackedReader } from './unpacked-reader.ts';
 const RETRY_MS = 1_000;
 /** After so many failures in a row, trims stop waiting: a note that cannot be repaired must not pin the log. */
 const MAX_FAILURES = 600;
-/** The default quota takes at most this share of the smallest disk, and of `retentionBytes`. */
-const DEFAULT_SHARE = 0.05;
 /** The size of some volumes changes all the time, and each new quota makes retention plan again. */
 const QUOTA_TOLERANCE = 0.05;
 /** These pass by themselves, and are not worth a warning. */
@@ -78,7 +75,7 @@ export class ResultPacker implements Deadline, Lifecycle {
   get quotaBytes(): number {
     const { retentions, topics } = this.#context.state;
     const isDecided = retentions.has(RESULTS_TOPIC) || topics.hidden().length > 0;
-    return isDecided ? retentions.ofResults.maxBytes : this.#defaultBytes(this.#parts.disks.smallestBytes ?? undefined);
+    return isDecided ? retentions.ofResults.maxBytes : this.#parts.disks.defaultQuotaBytes;
   }
 
   get #hasRoom(): boolean {
@@ -93,7 +90,10 @@ export class ResultPacker implements Deadline, Lifecycle {
     const [topic] = state.topics.hidden();
     const [oldest] = state.keptResults.unpacked;
     // A lower `retentionBytes` cannot wait for the next result: the copies of earlier ones would keep the log above it.
-    if (topic !== undefined && state.retentions.defaultResultBytes > (1 + QUOTA_TOLERANCE) * this.#defaultBytes())
+    if (
+      topic !== undefined &&
+      state.retentions.defaultResultBytes > (1 + QUOTA_TOLERANCE) * this.#parts.disks.defaultQuotaBytes
+    )
       this.#run(this.#lowerQuota(topic.name as ResultsTopic), state.startPosition());
     else if (oldest !== undefined && oldest.to <= (state.segments.bases.at(-1) ?? 0))
       this.#run(this.#pack(oldest, leadership.signal), oldest.from);
@@ -125,7 +125,7 @@ export class ResultPacker implements Deadline, Lifecycle {
   async #pack(unpacked: Readonly<Unpacked>, signal: AbortSignal): Promise<boolean> {
     const { smallestBytes } = this.#parts.disks;
     if (smallestBytes === null || !this.#hasRoom) return false;
-    const topic = await this.#open(unpacked.topic, smallestBytes);
+    const topic = await this.#open(unpacked.topic);
 
     for await (const round of this.#unpacked.rounds(unpacked, signal)) {
       if (signal.aborted || !this.#hasRoom) return false;
@@ -135,19 +135,18 @@ export class ResultPacker implements Deadline, Lifecycle {
     return true;
   }
 
-  #defaultBytes(diskBytes: number = Number.POSITIVE_INFINITY): number {
-    const logBytes = Math.min(diskBytes, this.#context.state.setting('retentionBytes') || diskBytes);
-    return Math.min(DEFAULT_RESULTS.maxBytes, Math.floor(DEFAULT_SHARE * logBytes));
-  }
-
   async #lowerQuota(topic: ResultsTopic): Promise<true> {
-    await this.#parts.commands.commit({ type: 'resultsOpen', topic, defaultBytes: this.#defaultBytes() });
+    await this.#parts.commands.commit({
+      type: 'resultsOpen',
+      topic,
+      defaultBytes: this.#parts.disks.defaultQuotaBytes,
+    });
     return true;
   }
 
-  async #open(name: ResultsTopic, diskBytes: number): Promise<TopicState> {
+  async #open(name: ResultsTopic): Promise<TopicState> {
     const { state } = this.#context;
-    const defaultBytes = this.#defaultBytes(diskBytes);
+    const defaultBytes = this.#parts.disks.defaultQuotaBytes;
     const isCurrent = Math.abs(state.retentions.defaultResultBytes - defaultBytes) <= QUOTA_TOLERANCE * defaultBytes;
 
     const find = (): TopicState | undefined => state.topics.hidden().find((topic) => topic.name === name);

@@ -1,7 +1,7 @@
 import { dropText } from '../../../protocol/backlog-texts.ts';
 import { LedgerError } from '../../../protocol/errors.ts';
 import { checkGroupName, checkNewTopicName, isDlqTopic, isRetryTopic } from '../../../protocol/names.ts';
-import { ALL_TOPICS, type DroppedMessages, EXTENDED_RETENTION } from '../../../protocol/operations/backlogs.ts';
+import { ALL_TOPICS, type DroppedMessages, isOfTopic } from '../../../protocol/operations/backlogs.ts';
 import { PushKind, type RequestBody } from '../../../protocol/operations.ts';
 import { type Answer, inSteps } from '../../answers.ts';
 import type { BrokerContext } from '../../context.ts';
@@ -21,7 +21,7 @@ const NO_TOPIC = 0;
 export function dropsSeenBy({ access, state }: BrokerContext, session: Session): DroppedMessages[] {
   const isOwnTopic = (topic: string): boolean => isRetryTopic(topic) || isDlqTopic(topic);
   const isSeen = ({ group, topic }: DropRecord): boolean =>
-    group === EXTENDED_RETENTION
+    isOfTopic(group)
       ? access.seesTopic(session, topic)
       : access.seesGroup(session, group) && (isOwnTopic(topic) || access.seesTopic(session, topic));
   return state.drops

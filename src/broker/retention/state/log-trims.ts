@@ -5,7 +5,7 @@ import type { CommandsIn } from '../../state/command.ts';
 import { type CommandHandler, type CommandResult, refused } from '../../state/state-table.ts';
 import { type QueueState, queueIdOf, type TopicState, type Topics, topicIdOf } from '../../topics/state/topics.ts';
 import type { Backlogs } from '../backlog/state/backlogs.ts';
-import { type Drops, Losses } from '../backlog/state/drops.ts';
+import type { Drops, Losses } from '../backlog/state/drops.ts';
 import type { RetainedMessages } from '../extended/state/retained-messages.ts';
 import type { RetainedTrim } from '../extended/state/retained-trim.ts';
 import type { GapTable } from '../gaps/state/gap-table.ts';
@@ -147,7 +147,7 @@ export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
 
     const kept = yield* backlogs.keptOffsets(moment, budget);
     const retained = yield* this.#ports.retained.after({ position, logTimeMs, logMinOffsetOf, kept }, budget);
-    const losses = new Losses();
+    const losses = this.#ports.drops.newLosses();
     if (featureLevel() < LevelOf.keptBacklogs) return { retained, losses };
 
     const minOffsetOf = (queue: QueueState): number => {

@@ -13,6 +13,7 @@ describe('a registered queue', () => {
     [false, []],
   ])('keeps its jobs for a first worker that comes after the retention: %s', async (isRegistered, left) => {
     const disks = new SmallDisks();
+    disks.broker.markRead('jobs');
     if (isRegistered) await disks.ask(Op.jobQueueRegister, queueOf('g'));
     disks.sendJobs(3);
     disks.fill(4);
@@ -63,20 +64,16 @@ test('a beginning makes room for another once retention has deleted the messages
   expect(await beginningOf('i')).toBe(3);
 });
 
-test('a topic without a group is named, in time as expiring, until it has one or may drop', async () => {
+test('an unread topic is named until it has a group or may drop', async () => {
   const disks = new SmallDisks();
-  const unreadAfter = async (days: number): Promise<unknown> => {
-    await disks.check(days);
-    return (await disks.ask(Op.diagnose, {})).unread;
-  };
+  const unread = async (): Promise<unknown> => (await disks.ask(Op.diagnose, {})).unreadTopics;
+  expect(await unread()).toBeUndefined();
   disks.sendJobs(3);
-  expect(await unreadAfter(1)).toMatchObject([{ topic: 'jobs', messages: 3, isExpiring: false }]);
-  disks.fill(1);
-  expect(await unreadAfter(1)).toMatchObject([
-    { topic: 'jobs', isExpiring: true },
-    { topic: 'clicks', isExpiring: false },
-  ]);
+  expect(await unread()).toEqual(['jobs']);
+
+  await disks.ask(Op.backlogPolicySet, { topic: 'jobs', policy: 'drop' });
+  expect(await unread()).toBeUndefined();
+  await disks.ask(Op.backlogPolicySet, { topic: 'jobs', policy: 'default' });
   await disks.ask(Op.jobQueueRegister, queueOf('g'));
-  await disks.ask(Op.backlogPolicySet, { topic: 'clicks', policy: 'drop' });
-  expect(await unreadAfter(0)).toEqual([]);
+  expect(await unread()).toBeUndefined();
 });

@@ -52,6 +52,7 @@ describe('where a new group begins', () => {
     expect(offsetsOf(await join(cut, 'm', 'young'))).toEqual([0, 5]);
 
     const old = start();
+    old.markRead('T');
     for (const [queueId, behind] of [YOUNG_QUEUE_BYTES - 10_000, YOUNG_QUEUE_BYTES + 1].entries()) {
       const rows = stored(old, 'T', queueId).rows;
       rows[0] = { ...(rows[0] as (typeof rows)[number]), position: old.machine.endPosition - behind };

@@ -13,6 +13,7 @@ import { countingScheduler } from '../../../tools/support/counting-scheduler.ts'
 
 const SEGMENT = 2 ** 30;
 const NO_REFERENCES = { of: () => [] } as unknown as WaitingReferences;
+const ROOM = { maxUnits: Number.POSITIVE_INFINITY, unreadBytes: 0 };
 
 function contextOf(state: BrokerStateMachine) {
   const clock = { pauses: 0 };
@@ -31,7 +32,7 @@ test('the plan for many retained batches pauses, and takes the newest that fit i
   const rows = times(20_000, (i) => [i, 1, i, i, 100, 0, NOW_MS - 10_000 * (20_000 - i)]);
   state.retained.unpack([[queueKey(1, 0), new Uint8Array(Float64Array.from(rows.flat()).buffer)]]);
   const { clock, context } = contextOf(state);
-  const { bytes, queues } = await new RetentionPlanner(context, NO_REFERENCES).plan(SEGMENT, SEGMENT);
+  const { bytes, queues } = await new RetentionPlanner(context, NO_REFERENCES).plan(SEGMENT, SEGMENT, ROOM);
   expect([bytes, queues[0]?.again.map(({ baseOffset }) => baseOffset)]).toEqual([1_000, times(10, (i) => 19_990 + i)]);
   expect(clock.pauses).toBeGreaterThan(5);
 });
@@ -41,7 +42,7 @@ test('the plans for many empty queues pause', async () => {
   state.retentions.unpack([['t0', 1_000, 1_000]]);
   state.pinned.unpack([0, SEGMENT]);
   const retain = contextOf(state);
-  await new RetentionPlanner(retain.context, NO_REFERENCES).plan(SEGMENT, SEGMENT);
+  await new RetentionPlanner(retain.context, NO_REFERENCES).plan(SEGMENT, SEGMENT, ROOM);
   expect(retain.clock.pauses).toBeGreaterThan(7);
   const relocate = contextOf(state);
   await new RelocationScan(relocate.context, NO_REFERENCES, SEGMENT, SEGMENT).names(() => undefined);

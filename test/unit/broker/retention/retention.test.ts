@@ -20,6 +20,7 @@ function command(broker: BrokerHarness, value: Command): void {
 function filled(diskWatermark?: DiskWatermark): BrokerHarness {
   const broker = BrokerHarness.ready({ T: 2 }, {}, SEGMENT, diskWatermark === undefined ? {} : { diskWatermark });
   const session = broker.session();
+  broker.markRead('T');
   broker.sent(session, 'T', 1, makeBatch({ count: 5 }));
   for (let segment = 0; segment < 6; segment++) {
     for (let i = 0; i < 4; i++) broker.sent(session, 'T', 0, makeBatch({ bodyBytes: 14_000 }));

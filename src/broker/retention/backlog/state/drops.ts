@@ -1,5 +1,5 @@
 import { isResultsTopic } from '../../../../protocol/names.ts';
-import { type DropCause, EXTENDED_RETENTION } from '../../../../protocol/operations/backlogs.ts';
+import { type DropCause, EXTENDED_RETENTION, UNREAD } from '../../../../protocol/operations/backlogs.ts';
 import { StateLimits } from '../../../limits.ts';
 import { LevelOf } from '../../../settings/state/feature-level.ts';
 import type { CommandsIn } from '../../../state/command.ts';
@@ -39,6 +39,11 @@ export class Losses {
   includeKept = false;
   /** Kept results of jobs. They are not among the messages. */
   results = 0;
+  readonly #isUnread: (topic: TopicState) => boolean;
+
+  constructor(isUnread: (topic: TopicState) => boolean) {
+    this.#isUnread = isUnread;
+  }
 
   /** The calls for one group and topic must follow each other. */
   add({ group, queue, isKept }: Pick<Backlog, 'group' | 'queue' | 'isKept'>, messages: number): void {
@@ -51,16 +56,16 @@ export class Losses {
       this.drops.push({ group, topic: queue.topic.name, messages });
   }
 
-  /** Adds messages that the queue's extended retention was to keep. */
+  /** Adds messages that the queue's extended retention was to keep, or that waited for the topic's first reader. */
   addExtended(queue: QueueState, messages: number): void {
     if (isResultsTopic(queue.topic.name)) this.results += messages;
-    else this.add({ group: EXTENDED_RETENTION, queue, isKept: false }, messages);
+    else this.add({ group: this.#isUnread(queue.topic) ? UNREAD : EXTENDED_RETENTION, queue, isKept: false }, messages);
   }
 }
 
 /**
- * Counts the messages that retention deleted before a consumer group had finished them, or before their extended
- * retention ended.
+ * Counts the messages that retention deleted before a consumer group had finished them, before their extended
+ * retention ended, or before their topic had a reader.
  */
 export class Drops implements StateTable, CommandHandler<typeof DROP_COMMANDS> {
   readonly name = 'drops';
@@ -72,11 +77,20 @@ export class Drops implements StateTable, CommandHandler<typeof DROP_COMMANDS> {
   /** By group, then by topic. */
   readonly #byGroup = new Map<string, Map<string, DropRecord>>();
   readonly #resultsLost: (count: number, logTimeMs: number) => void;
+  readonly #isUnread: (topic: TopicState) => boolean;
   #total = 0;
 
-  /** @param resultsLost results of jobs have an account of their own */
-  constructor(resultsLost: (count: number, logTimeMs: number) => void) {
+  /**
+   * @param resultsLost results of jobs have an account of their own
+   * @param isUnread whether only the lack of a reader can have kept the topic's messages
+   */
+  constructor(resultsLost: (count: number, logTimeMs: number) => void, isUnread: (topic: TopicState) => boolean) {
     this.#resultsLost = resultsLost;
+    this.#isUnread = isUnread;
+  }
+
+  newLosses(): Losses {
+    return new Losses(this.#isUnread);
   }
 
   /** Dropped messages since the broker group reached feature level 9, also those whose records are gone. */
@@ -106,7 +120,8 @@ export class Drops implements StateTable, CommandHandler<typeof DROP_COMMANDS> {
         messages: messages + (before?.messages ?? 0),
         reported: before?.reported ?? 0,
         logTimeMs,
-        cause,
+        // Age never deletes unread messages, but their quota does, which is a share of the disks.
+        cause: group === UNREAD && cause === 'age' ? 'disk' : cause,
       });
     }
     for (const record of this.#records) {

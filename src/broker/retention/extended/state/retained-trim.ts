@@ -3,11 +3,12 @@ import type { Budget, Task } from '../../../../base/task.ts';
 import { isResultsTopic } from '../../../../protocol/names.ts';
 import type { LongerRetention } from '../../../../protocol/operations/retentions.ts';
 import { StateLimits } from '../../../limits.ts';
+import { LevelOf } from '../../../settings/state/feature-level.ts';
 import type { QueueState } from '../../../topics/state/topics.ts';
 import type { KeptOffsets } from '../../backlog/state/backlogs.ts';
 import type { RetainedQueue } from './retained-queue.ts';
 import type { RetainedUnit } from './retained-unit.ts';
-import type { ExtendedRetentions } from './retentions.ts';
+import { type ExtendedRetentions, UNREAD_TOPICS } from './retentions.ts';
 
 /** A trim of the log, as far as it affects retained messages. */
 export interface LogTrim {
@@ -38,6 +39,7 @@ export interface RetainedTrim {
 interface Left {
   readonly key: number;
   readonly queue: QueueState;
+  readonly retention: LongerRetention | undefined;
   /** Without the units that lie in gaps. */
   readonly retained: RetainedQueue;
   readonly units: readonly RetainedUnit[];
@@ -65,7 +67,7 @@ const ownBytes: Cost = ({ units, from }, at) => {
 export function* retainedAfter(
   trim: LogTrim,
   queues: ReadonlyMap<number, QueueState>,
-  retentions: ExtendedRetentions,
+  { featureLevel, retentions }: { readonly featureLevel: number; readonly retentions: ExtendedRetentions },
   budget: Budget,
 ): Task<RetainedTrim> {
   const all: Left[] = [];
@@ -75,7 +77,7 @@ export function* retainedAfter(
     const queue = queues.get(key) as QueueState;
     const retained = yield* (queue.retained as RetainedQueue).outside(queue.gaps, budget);
     const { units, end } = retained;
-    const retention = retentions.of(queue.topic);
+    const retention = retentions.keeping(queue.topic);
     const oldestMs = trim.logTimeMs - (retention?.retentionMs ?? 0);
     let lost = 0;
     let young = units.length;
@@ -88,7 +90,7 @@ export function* retainedAfter(
     // Messages before uncopied ones could not be read, so they are dropped, too.
     if (queue.gaps.skip(end) < trim.logMinOffsetOf(queue)) lost = units.length;
     const keptFrom = Math.max(lost, retained.indexOf(trim.kept.get(queue) ?? end));
-    const left = { key, queue, retained, units, keptFrom, from: Math.min(keptFrom, Math.max(lost, young)) };
+    const left = { key, queue, retention, retained, units, keptFrom, from: Math.min(keptFrom, Math.max(lost, young)) };
     freeUnits -= units.length - keptFrom;
     all.push(left);
     if (retention !== undefined && byRetention.get(retention)?.push(left) === undefined)
@@ -100,8 +102,19 @@ export function* retainedAfter(
     yield* dropOldest(lefts, maxBytes, ownBytes, budget);
     for (const left of lefts) left.wantedFrom ??= left.from;
   }
-  yield* dropOldest(all, Math.max(0, freeUnits), ({ keptFrom }, at) => (at < keptFrom ? 1 : 0), budget);
+
+  for (const lefts of featureLevel < LevelOf.extendedRuns ? [all] : byRank(all)) {
+    yield* dropOldest(lefts, Math.max(0, freeUnits), ({ keptFrom }, at) => (at < keptFrom ? 1 : 0), budget);
+    for (const { from, keptFrom } of lefts) freeUnits -= keptFrom - from;
+  }
   return yield* resultOf(all, budget);
+}
+
+/** In the order in which they get the units that backlogs leave: operators' retentions, results, unread topics. */
+function byRank(all: readonly Left[]): Left[][] {
+  const isUnread = ({ retention }: Left): boolean => retention === UNREAD_TOPICS;
+  const isOfResults = ({ queue }: Left): boolean => isResultsTopic(queue.topic.name);
+  return [all.filter((left) => !isUnread(left) && !isOfResults(left)), all.filter(isOfResults), all.filter(isUnread)];
 }
 
 /**

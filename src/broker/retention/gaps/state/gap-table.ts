@@ -36,7 +36,7 @@ import {
   topicIdOf,
 } from '../../../topics/state/topics.ts';
 import type { Backlog, Backlogs, Moment } from '../../backlog/state/backlogs.ts';
-import { type Drops, Losses } from '../../backlog/state/drops.ts';
+import type { Drops } from '../../backlog/state/drops.ts';
 import type { GAP_COMMANDS } from '../../state/commands.ts';
 import { Gaps } from './gaps.ts';
 import { thinned } from './thinned.ts';
@@ -109,7 +109,7 @@ export class GapTable implements LargeStateTable, CommandHandler<typeof GAP_COMM
     // The leader plans within the limit. If it is exceeded here, more jobs have been finished since the plan.
     if (newSize > StateLimits.maxGaps) return refused('FENCED');
 
-    const losses = new Losses();
+    const losses = this.#state.drops.newLosses();
     const from = Math.max(wantedFrom, queue.minOffset);
     losses.addExtended(queue, gaps.countBetween(from, to) - queue.gaps.countBetween(from, to));
     this.#state.drops.record(losses, cause, logTimeMs);

@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import type { PopReceipt } from '../../../../../src/broker/pop/state/commands.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
+import { withStateLimits } from '../../../../sim/state-limits.ts';
 import { DAY, SEGMENT, SmallDisks } from './small-disks.ts';
 
 /** The group g has consumed two of five jobs. Three segments of clicks follow. */
@@ -273,6 +274,14 @@ describe('the place of a group', () => {
     disks.sendJobs(1, 1);
     expect(expired()).toEqual(['%BROADCAST%b%one']);
   });
+
+  test('stays in a full table', () =>
+    withStateLimits({ maxOffsets: 1 }, async () => {
+      const disks = new SmallDisks();
+      disks.place('idle', 0);
+      const { groupCommands, logTimeMs } = disks.state;
+      expect(groupCommands.hasExpired('idle', logTimeMs + 100 * DAY)).toBe(false);
+    }));
 
   test('is reported if a new group skips messages by the default rule', async () => {
     const disks = withBacklog();

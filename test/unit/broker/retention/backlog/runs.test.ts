@@ -91,7 +91,7 @@ test('copies that replace the middle of a run leave both ends readable', async (
   for (const [offset, , timeMs] of batches) expect(await queue.offsetAtTime(timeMs as number)).toBe(offset);
 });
 
-test('with an extended retention, each batch has a unit', async () => {
+test('the runs of a backlog stay small beside the quota of an extended retention', async () => {
   const { disks } = withImport();
   disks.run({ type: 'retentionSet', name: 'jobs', retentionMs: DAY, maxBytes: 1_000 });
   await copyAgain(disks);

@@ -16,7 +16,7 @@ export const DAY = 24 * 3_600_000;
 
 /**
  * The leader of three replicas whose volumes have room for 20 segments and the reserve. Topics: jobs (id 1, two
- * queues), clicks (id 2).
+ * queues), clicks (id 2, which has had a reader).
  */
 export class SmallDisks {
   /** Segments' worth of other files on each disk; the first is the leader's. */
@@ -52,6 +52,7 @@ export class SmallDisks {
     for (const [topic, queues] of Object.entries({ jobs: 2, clicks: 1 }))
       this.broker.ask(admin, Op.topicPut, newTopic(this.broker, topic, { queues }));
     this.session = this.broker.session();
+    this.broker.markRead('clicks');
   }
 
   #disk(replica: number): DiskSpace {

@@ -46,15 +46,15 @@ test.each([
 test.each([0, 60_000])('messages for which the state has no units are counted (sent %i ms apart)', (apartMs) =>
   withStateLimits({ maxRetainedUnits: 4 }, async () => {
     const jobs = new KeptJobs();
-    for (const count of [7, 3]) {
-      for (let sent = 0; sent < count; sent++) {
-        jobs.sendJobs(1);
-        jobs.broker.replica.passTime(apartMs);
-      }
-      jobs.fill(3);
-      await jobs.check(4);
-      expect([jobs.queue.messageCount, jobs.drops]).toEqual([4, [`%RETENTION% jobs ${jobs.queue.minOffset} age`]]);
+    // No two of them fit into one run, and all are accepted before the leader knows that.
+    jobs.run({ type: 'retentionSet', name: 'jobs', retentionMs: 30 * DAY, maxBytes: 4_000 });
+    for (let sent = 0; sent < 7; sent++) {
+      jobs.sendJobs(1);
+      jobs.broker.replica.passTime(apartMs);
     }
+    jobs.fill(3);
+    await jobs.check(4);
+    expect([jobs.queue.messageCount, jobs.drops]).toEqual([4, ['%RETENTION% jobs 3 age']]);
     jobs.expectSameElsewhere();
   }),
 );

@@ -146,14 +146,14 @@ describe('unfinished jobs', () => {
     expect([await jobs.pullAll(), jobs.state.retained.bytes < COPY_BYTES]).toEqual([[49], true]);
   });
 
-  test('take one unit for each batch beside an extended retention', async () => {
+  test('are sliced beside an extended retention, too', async () => {
     const jobs = new Jobs();
     jobs.run({ type: 'retentionSet', name: 'jobs', retentionMs: DAY, maxBytes: SEGMENT });
     jobs.add(50);
     jobs.finish((offset) => offset !== 20 && offset !== 22);
     await jobs.trim();
     const { size, bytes } = jobs.state.retained;
-    expect([await jobs.pullAll(), size, bytes < 3 * COPY_BYTES]).toEqual([[20, 22], 1, true]);
+    expect([await jobs.pullAll(), size, bytes < 3 * COPY_BYTES]).toEqual([[20, 22], 2, true]);
   });
 
   test('that need more references than one entry has are all copied', async () => {
