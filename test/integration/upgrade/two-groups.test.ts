@@ -23,7 +23,11 @@ import { storedState } from './stored-state.ts';
 import { TwoGroups } from './two-groups.ts';
 
 /** Both logs give the states of their snapshots, and these have what the other checks are about. */
-async function expectPinnedStates(groups: TwoGroups, { shift, lastStreamToken }: PinnedGroups): Promise<void> {
+async function expectPinnedStates(
+  groups: TwoGroups,
+  { shift, lastStreamToken }: PinnedGroups,
+  level: number,
+): Promise<void> {
   for (const { dataDir } of groups.replicas) {
     const [report] = JSON.parse((await cli(['log', 'inspect', dataDir, '--json'])).stdout).logs as [LogReport];
     expect(report).toMatchObject({ gaps: [], faults: [] });
@@ -40,7 +44,9 @@ async function expectPinnedStates(groups: TwoGroups, { shift, lastStreamToken }:
   expect(b.topics.named(SEALED.topic)?.queues[0]?.messageCount).toBeGreaterThan(0);
 
   for (const { seals, topics } of lastStreamToken === undefined ? [] : [a, b])
-    expect(seals.before(LENIENT.group, topics.named(LENIENT.topic)?.id as number)).toMatchObject({ isLenient: true });
+    expect(seals.before(LENIENT.group, topics.named(LENIENT.topic)?.id as number)).toMatchObject({
+      isLenient: level === 13,
+    });
 
   const movedId = b.topics.named(MOVED_QUEUE)?.id as number;
   expect(b.moves.lastArrival(movedId)).toBeGreaterThan(0);
@@ -131,12 +137,12 @@ async function finishMove(client: LedgerClient, { delayed }: PinnedGroups): Prom
 
 test.each(RELEASES.filter(({ level }) => level >= 12))(
   'two broker groups of $name, killed with -9, keep their shift, their seals and their moved queue',
-  async ({ name }) => {
+  async ({ name, level }) => {
     const pinned = factsOf<PinnedGroups>(`${name}-groups`);
     // At this time nothing has expired, and the delayed job is not due.
     await using groups = await TwoGroups.make(shiftedClock(pinned.writtenAtMs + 60_000 - Date.now()));
     unpack(`${name}-groups`, groups.dir);
-    await expectPinnedStates(groups, pinned);
+    await expectPinnedStates(groups, pinned, level);
 
     await groups.start(TODAYS_PROGRAM);
     await groups.untilAcquainted();

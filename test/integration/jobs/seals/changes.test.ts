@@ -278,6 +278,18 @@ test('a change fails if only the decider knows of a reopening, and then dies', (
     expect(await queuesOf(lab)).toEqual(range(2).map(() => [3, 2]));
   }));
 
+test('a move that an update overtakes leaves all broker groups with one record', () =>
+  inLab(7, async (lab) => {
+    await lab.app.admin().createTopic(topic, { queues: 2 }, ['b']);
+    await lab.app.jobs(topic).add('x');
+    let update: Promise<unknown> | undefined;
+    const overtaken = lab.interrupted(() => (update ??= lab.topics.update(topic, { queues: 3 })));
+    await expect(overtaken.move(topic, 'a')).rejects.toMatchObject({ code: 'TOPIC_CONFLICT' });
+
+    await lab.topics.move(topic, 'a');
+    expect(await queuesOf(lab)).toEqual(range(2).map(() => [4, 3]));
+  }));
+
 test('a change that another one overtakes succeeds if they are the same, and otherwise undoes nothing', () =>
   inLab(7, async (lab) => {
     await lab.app.admin().createTopic(topic, { queues: 2 }, ['a', 'b']);

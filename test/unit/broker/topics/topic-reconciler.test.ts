@@ -258,7 +258,7 @@ describe('topics over several broker groups', () => {
     expect(group('a').machine.topics.named('T')).toBe(undefined);
   });
 
-  test('a group that was away takes what it missed from the others: creation, growth, deletion', async () => {
+  test('a group that was away takes what it missed from the others: creation, change, deletion', async () => {
     const { vine, down, topics, group, placementOf, settle, pass } = cluster();
     const away = (): void => {
       down.add('c');
@@ -275,9 +275,9 @@ describe('topics over several broker groups', () => {
     back();
     expect(placementOf('c')).toEqual(placementOf('a'));
     away();
-    await topics.update('T', { queues: 4 });
+    await topics.update('T', { perm: 4 });
     back();
-    expect(group('c').machine.topics.named('T')?.queues).toHaveLength(4);
+    expect(group('c').machine.topics.named('T')?.perm).toBe(4);
     away();
     await topics.delete('T');
     settle();
