@@ -59,14 +59,14 @@ export class Inode {
     if (this.#unreadable.size > 0) this.#renew(position, bytes.length);
     this.holes.fill(position, position + bytes.length);
     this.visible.write(bytes, position);
-    this.#pending.push({ position, bytes: bytes.slice(), certain: false });
+    this.#pending.push({ position, bytes: new Uint8Array(bytes), certain: false });
   }
 
   writeDurable(bytes: Uint8Array, position: number): void {
     if (this.#unreadable.size > 0) this.#renew(position, bytes.length);
     this.holes.fill(position, position + bytes.length);
     this.visible.writeBoth(bytes, position);
-    if (this.#pending.length > 0) this.#pending.push({ position, bytes: bytes.slice(), certain: true });
+    if (this.#pending.length > 0) this.#pending.push({ position, bytes: new Uint8Array(bytes), certain: true });
   }
 
   /**
