@@ -11,8 +11,8 @@ const NOW_MS = 100 * DAY_MS;
 /** Sends one message with an ordering key. @param answers by operation; others get an empty body */
 async function sendWith(answers: Readonly<Record<number, object | ErrorCode>>) {
   const group = new ScriptedGroup();
-  const usual = { [Op.transactionEnd]: { offset: 7 }, [Op.transactionList]: 'NOT_READY' };
-  group.transactions = ({ op }) => ({ ...usual, ...answers })[op] ?? {};
+  const all: typeof answers = { [Op.transactionEnd]: { offset: 7 }, [Op.transactionList]: 'NOT_READY', ...answers };
+  group.transactions = ({ op }) => all[op] ?? {};
   using database = new DatabaseSync(':memory:');
   const store = new SqliteOutcomes(database, { clock: group.clock });
   const prune = vi.spyOn(store, 'prune');
