@@ -149,6 +149,12 @@ function fillDedupKeys({ dedupKeys }: BrokerStateMachine, size: Size): void {
   dedupKeys.unpack([[1, 0, new Uint8Array(rows.buffer)]]);
 }
 
+/** Every second job of one queue. */
+function fillSkippedJobs({ pop }: BrokerStateMachine, size: Size): void {
+  const place = { group: 'popping-0', topicId: 1, queueId: 0 };
+  for (let i = 0; i < size.of(StateLimits.maxSkippedRuns); i++) pop.skipped.jobs.addRun(place, 2 * i, 2 * i + 1);
+}
+
 /** The keys of delayed jobs in the first topic, each in a batch of its own. */
 function fillJobKeys({ jobKeys }: BrokerStateMachine, size: Size): void {
   const rows = new JobKeyRows();
@@ -215,6 +221,7 @@ export function largeState(size: Size): BrokerStateMachine {
   fillProducers(state, size);
   fillOffsets(state, size, 10);
   fillPops(state, size);
+  fillSkippedJobs(state, size);
   fillTransactions(state, NOW_MS, size.of(StateLimits.maxHalfMessages));
   fillRelocated(state, size);
   fillDedupKeys(state, size);

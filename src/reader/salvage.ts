@@ -13,7 +13,7 @@ import { heldMessages } from './held-messages.ts';
 import { type Gap, LogReplay, lastState, type ReplayHooks, stateAfter } from './log-replay.ts';
 import type { Unit } from './offline-state.ts';
 import type { LogSource, SourceGroup } from './source.ts';
-import { type FoundBatch, StoredBatches } from './stored-batches.ts';
+import { type FoundBatch, removedIn, StoredBatches } from './stored-batches.ts';
 import { retainedMessages } from './topic-messages.ts';
 import { isTimer, WaitingMessages } from './waiting-messages.ts';
 
@@ -95,7 +95,7 @@ export class Salvage {
         if (waiting !== null) yield { ...waiting, isUncertain };
       } else if (this.#isWanted({ name: unit.topic })) {
         const batch = await this.batches.ofUnit(unit, group, state);
-        if (batch !== null) yield { batch, isUncertain };
+        if (batch !== null) yield { batch, isUncertain, isRemoved: removedIn(this.#last, unit, batch) };
       }
     }
   }

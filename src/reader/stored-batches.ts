@@ -1,4 +1,5 @@
 import { readU16, readU32 } from '../base/bytes.ts';
+import { hiddenIn } from '../broker/jobs/removal/hidden-messages.ts';
 import { isIntactBatchEntry } from '../broker/pull/intact-entries.ts';
 import {
   type DeliveryReference,
@@ -28,6 +29,8 @@ export interface FoundBatch {
   readonly isHeld?: boolean;
   /** Messages within these are deleted, although the batch has their bytes. */
   readonly gaps?: Gaps;
+  /** Nor may the messages at such offsets be returned: they were removed. */
+  readonly isRemoved?: ((offset: number) => boolean) | undefined;
   /** The messages are delayed, and in no queue yet. */
   readonly waiting?: { readonly dueMs: number; readonly cancelled: readonly number[] };
 }
@@ -110,6 +113,22 @@ export class StoredBatches {
     const entry = await this.#source.read(position, sizeBytes);
     return entry !== null && isIntactBatchEntry(entry, position) ? storedBatch(entry) : null;
   }
+}
+
+/**
+ * Tells the messages of a unit that a broker with this state would hide.
+ * @param unit with the position that the queue's index has @param position names the batch
+ */
+export function removedIn(
+  state: BrokerStateMachine,
+  unit: Pick<Unit, 'topicId' | 'position' | 'timeMs'>,
+  batch: ReceivedBatch,
+  position: number = unit.position,
+): FoundBatch['isRemoved'] {
+  const queue = state.topics.queue(unit.topicId, batch.queue.queueId);
+  const hidden = queue && hiddenIn(state, queue);
+  if (hidden?.hasUnit(batch.baseOffset, unit.position, unit.timeMs) === true) return () => true;
+  return hidden && ((offset) => hidden.has(offset, position, batch.indexAt(offset)));
 }
 
 /** The reference that a unit points at; null if it points at a batch. */

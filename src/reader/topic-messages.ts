@@ -10,7 +10,7 @@ import { heldMessages } from './held-messages.ts';
 import { LogReplay, lastState, newestSnapshot, type ReplayHooks } from './log-replay.ts';
 import { savedState } from './offline-state.ts';
 import type { LogSource } from './source.ts';
-import { type Cursor, type FoundBatch, lazily, StoredBatches } from './stored-batches.ts';
+import { type Cursor, type FoundBatch, lazily, referenceOf, removedIn, StoredBatches } from './stored-batches.ts';
 import type { Incarnation, TimeRange } from './topic-survey.ts';
 import { isTimer, WaitingMessages } from './waiting-messages.ts';
 
@@ -20,7 +20,7 @@ const IN_LOG = 1;
 
 /**
  * The messages of one incarnation of a topic in one log, as consumers saw them. Each queue's messages come in the order
- * of their offsets.
+ * of their offsets. Those that were removed before the end of the log are marked.
  */
 export class TopicMessages {
   readonly batches: StoredBatches;
@@ -47,7 +47,8 @@ export class TopicMessages {
     const [part = RETAINED, position = 0] = after;
     if (part > IN_LOG) return;
     const isInRange = (timeMs: number): boolean => timeMs >= sinceMs && timeMs <= untilMs;
-    const { shift } = this.#incarnation;
+    const { shift, topicId } = this.#incarnation;
+    const latest = await this.#latest();
     if (part === RETAINED)
       for await (const found of retainedMessages(this.#source, this.batches, this.#latest, this.#isWanted, isInRange))
         yield { ...found, shift };
@@ -56,9 +57,11 @@ export class TopicMessages {
       const replay = new LogReplay(this.#source, span, hooks);
       for await (const { group, units } of replay.groups()) {
         for (const [at, unit] of units.entries()) {
-          if (unit.topicId !== this.#incarnation.topicId || !isInRange(unit.timeMs)) continue;
+          if (unit.topicId !== topicId || !isInRange(unit.timeMs)) continue;
           const batch = await this.batches.ofUnit(unit, group, replay.state);
-          if (batch !== null) yield { batch, shift, cursor: [IN_LOG, group.header.position, at] };
+          if (batch === null) continue;
+          const isRemoved = removedIn(latest, unit, batch, referenceOf(unit, group)?.position);
+          yield { batch, shift, isRemoved, cursor: [IN_LOG, group.header.position, at] };
         }
       }
     }
@@ -138,7 +141,9 @@ export async function* retainedMessages(
         const batch =
           reference &&
           (await batches.ofReference(reference, { topic: topic.name, queueId, baseOffset, timeMs }, state));
-        if (batch !== null) yield { batch, gaps, cursor: [RETAINED, topic.id * 2 ** 16 + queueId, baseOffset] };
+        if (batch === null) continue;
+        const isRemoved = removedIn(state, { topicId: topic.id, position: referencePosition, timeMs }, batch);
+        yield { batch, gaps, isRemoved, cursor: [RETAINED, topic.id * 2 ** 16 + queueId, baseOffset] };
       }
     }
   }

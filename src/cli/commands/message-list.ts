@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 import type { ConsumedBy } from '../../dashboard/api/messages.ts';
-import { JOB_STATE_TEXTS } from '../../dashboard/texts/job-texts.ts';
+import { stateText } from '../../dashboard/texts/job-texts.ts';
 import type { JobState } from '../../protocol/operations/jobs.ts';
 import { type Context, usageError } from '../context.ts';
 import { type ClientFlags, integer, withClientFlags } from '../input/options.ts';
@@ -35,9 +35,9 @@ export function registerList(message: Command, context: Context): void {
  */
 export function stateOf({ group, state, before }: ConsumedBy, jobs: readonly JobState[] = []): string {
   const job = jobs.find((each) => each.group === group);
-  if (job === undefined || job.state === 'unknown')
+  if (job === undefined || (job.state === 'unknown' && job.reason === undefined))
     return state === 'waiting' ? `not committed, behind ${before}` : state;
-  return job.before === undefined ? JOB_STATE_TEXTS[job.state] : `waiting behind ${job.before}`;
+  return job.before === undefined ? stateText(job) : `waiting behind ${job.before}`;
 }
 
 async function list(context: Context, topic: string, flags: ListFlags): Promise<void> {

@@ -26,7 +26,7 @@ async function searchAgain(admin: Admin, { group, letter }: JobState, msgId: str
   return await admin.message(msgId);
 }
 
-/** @returns null if there is no such job, or no longer */
+/** @returns null if there is no such job, or it was removed */
 export async function findJob(
   admin: Admin,
   group: string,
@@ -36,7 +36,8 @@ export async function findJob(
   // A key is resolved once, so that state and body are those of one job.
   const msgId = typeof job === 'string' ? job : (await admin.jobStates(topic, job))?.msgId;
   const state = msgId === undefined ? null : await admin.jobState(group, nameOf(topic), msgId);
-  if (msgId === undefined || state === null) return null;
+  // Brokers still return a removed job's message while another group has it.
+  if (msgId === undefined || state === null || state.state === 'removed') return null;
   try {
     const message = await admin
       .message(msgId)

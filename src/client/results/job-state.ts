@@ -18,10 +18,9 @@ export interface JobWait {
 /**
  * What has become of a message in one consumer group.
  *
- * Brokers derive the state from offsets. So without `keepResult`, a job that the group has passed can show as
- * `finished` although it was filtered, skipped, expired or removed, or was a dead letter that is deleted by now.
- * With `keepResult`, a filtered or skipped job is `removed`. In a stream, a message stays `waiting` or `retrying`
- * until its offset is committed. A dead letter that was retried or replayed has the state of its copy.
+ * A job is `finished` only if a handler has finished it. One that was filtered or skipped is `unknown`. In a stream, a
+ * message stays `waiting` or `retrying` until its offset is committed, and is then `finished` with `isPassed`. A dead
+ * letter that was retried or replayed has the state of its copy.
  */
 export interface JobState extends BrokerJobState {
   /** The last value of setProgress(). */

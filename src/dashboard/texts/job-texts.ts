@@ -15,6 +15,10 @@ export const JOB_STATE_TEXTS: { readonly [State in JobState['state']]: string } 
   unknown: 'unknown',
 };
 
+/** A stream has only an offset, which does not tell whether a handler has finished a message. */
+export const stateText = ({ state, isPassed }: JobState): string =>
+  isPassed === true ? 'passed' : JOB_STATE_TEXTS[state];
+
 /** For an id that finds nothing. The broker's answer to a duplicate does not have the id of the stored message. */
 export const DUPLICATE_ID_HINT: string =
   'If send() reported a duplicate, its id was never stored: use `ledgermq message status --dedup-key KEY --topic TOPIC`';
@@ -48,8 +52,9 @@ export function jobDetails(
   noun: 'message' | 'job' = 'message',
 ): string {
   const { state, attempts, consumer, dueAtMs, before, reason, letter, progress, result, waitsFor } = job;
-  if (state === 'finished')
-    return result === undefined ? 'acknowledged, filtered or skipped' : `result ${noteText(result)}`;
+  if (job.isPassed === true) return 'its offset is committed: it was handled, filtered out or has expired';
+  if (state === 'finished') return result === undefined ? '' : `result ${noteText(result)}`;
+  if (state === 'expired') return 'no handler has finished it within its time to live';
   if (state === 'unknown')
     return reason ?? 'its retry or dead letter may have been dropped, or its batch has too many retries to follow';
   const parts = [

@@ -7,7 +7,7 @@ const TTL_MS = 2_000;
 
 export const expiry: Feature<{ readonly isPostponed: boolean }> = {
   name: 'expiry',
-  promise: 'no attempt begins after the time to live',
+  promise: 'no attempt begins after the time to live, and the job is then expired',
   queues: SHARED,
   async round(stage) {
     const lasting = await stage.add({ isPostponed: false }, { ttlMs: HOUR_MS });
@@ -15,7 +15,7 @@ export const expiry: Feature<{ readonly isPostponed: boolean }> = {
     const expiredMs = stage.application.setup.nowMs() + TTL_MS + CLOCKS_MS;
     expiring.fate = 'expired';
     await stage.untilRun('finished', lasting);
-    await stage.untilState(expiring, 'expired', 'finished');
+    await stage.untilState(expiring, 'expired');
     stage.application.account.update();
     assertNone([expiring], 'began after their time to live', ({ runs }) =>
       runs.some(({ beganMs }) => beganMs > expiredMs),

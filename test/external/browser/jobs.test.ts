@@ -127,7 +127,7 @@ test('a group of workers opens with its retries, their errors and their workers'
     .toBe(first.length);
 });
 
-test('one retry is found by its key and removed, and the list of messages says so', PATIENT, async () => {
+test('one retry is found by its key and removed, and no search finds it then', PATIENT, async () => {
   await page.getByRole('searchbox', { name: 'Key', exact: true }).fill('order-4000');
   await expect.poll(jobKeys, PATIENT).toEqual(['order-4000']);
   await press('Remove…', row('order-4000'));
@@ -135,7 +135,7 @@ test('one retry is found by its key and removed, and the list of messages says s
   await page.getByText(/No (further )?job matches/).waitFor();
   await page.getByLabel('Find a topic, group or message').fill('order-4000');
   await page.keyboard.press('Enter');
-  await page.getByText('sender: removed').waitFor();
+  await page.getByText('No such message found').waitFor();
 });
 
 test('the failing host is found among 10,000 retries, and only its jobs are run, each once', PATIENT, async () => {

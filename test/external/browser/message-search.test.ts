@@ -61,6 +61,48 @@ test('the list shows the state of a job, and leads to its dead letter', async ()
   expect(await find('unused', '%DLQ%mailer')).toContain('No such message found');
 });
 
+test('the page of a job has a tick only if a handler has finished it, and a removal leaves it', async () => {
+  const queue = client.jobs('hooks');
+  const open = async (msgId: string): Promise<void> => {
+    await page.goto(`${url.split('#')[0]}#/job?id=${msgId}`);
+    await page.getByText(msgId).first().waitFor();
+  };
+  const expired = await queue.add('too late', { expiresAt: Date.now() - 60_000 });
+  const finished = await queue.add('in time');
+  const worker = await queue.work(() => undefined);
+  await queue.idle();
+  await worker.close();
+  await using reader = client.consumer({
+    group: 'audit',
+    topic: 'hooks',
+    consumeFromWhere: 'first',
+    handler: () => {},
+  });
+  await reader.start();
+  await expect
+    .poll(async () => (await client.admin().jobState('audit', 'hooks', finished.msgId))?.isPassed, { timeout: 20_000 })
+    .toBe(true);
+
+  for (const [name, { msgId }] of Object.entries({ expired, finished })) {
+    await open(msgId);
+    await takePicture(page, `job-${name}`);
+    expect(await page.getByRole('table', { name: 'Consumer groups' }).innerText()).toMatch(
+      new RegExp(`audit\\s+passed.*hooks\\s.*${name}`, 's'),
+    );
+    expect(await page.locator('main .good').count()).toBe(name === 'finished' ? 2 : 0);
+  }
+
+  await open((await queue.add('unwanted')).msgId);
+  await page.getByRole('button', { name: 'Remove…' }).click();
+  await page.getByRole('button', { name: 'Remove 1 job' }).click();
+  await page.waitForURL(/#\/jobs\/hooks/);
+  await page
+    .locator('.notices')
+    .getByText(/removed/i)
+    .waitFor();
+  await takePicture(page, 'job-removed');
+}, 60_000);
+
 test('an id is found with its topic, and not with another', async () => {
   const { msgId } = await client.producer().send({ topic: 'orders', body: 'by id', delayMs: 3_600_000 });
   expect(await find(` ${msgId.toLowerCase()}`, 'orders')).toContain('by id');

@@ -196,7 +196,8 @@ test.each(['popConsumer', 'consumer'] as const)(
       expect(await app.admin().jobState('g', 'mails', msgId)).toMatchObject({ state: 'unknown' });
       await app.admin().resetOffsets('g', 'mails', 'first');
       await cluster.sleep(5_000);
-      expect(await app.admin().jobState('g', 'mails', msgId)).toEqual({ group: 'g', state: 'finished' });
+      const isPassed = kind === 'consumer' || undefined;
+      expect(await app.admin().jobState('g', 'mails', msgId)).toEqual({ group: 'g', state: 'finished', isPassed });
     }),
 );
 

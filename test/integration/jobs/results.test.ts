@@ -93,7 +93,7 @@ describe('outcome()', () => {
 
       const all = [skipped, expired, filtered, plain, inTime];
       const states = await Promise.all(all.map(async (job) => (await jobs.state(job))?.state));
-      expect(states).toEqual(['removed', 'expired', 'removed', 'finished', 'finished']);
+      expect(states).toEqual(['unknown', 'expired', 'unknown', 'expired', 'finished']);
       expect(await jobs.get(expired)).toMatchObject({ state: 'expired' });
       expect((await new SocketlessHttp(app).call(`GET T/jobs/${expired.msgId}`)).json).toMatchObject({
         state: 'expired',

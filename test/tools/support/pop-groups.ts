@@ -50,6 +50,7 @@ export function popGroups(
     requests.push(request);
     await sleep(answerMs);
     if (op === Op.popAck) return { body: { errors: request.receipts.map(() => 0) } };
+    if (op === Op.popAckRanges) return { body: { expired: [] } };
     if (op === Op.popChange) return { body: { checkpoint: 1, count: request.count ?? 1 } };
     if (op === Op.popDeadLetter) return { body: {} };
     if (op === Op.popRenew) return { body: { isRenewed: true, lost: [] } };

@@ -5,7 +5,7 @@ import type { BrokerContext } from '../../context.ts';
 import type { Reader } from '../../pull/reader.ts';
 import type { TopicState } from '../../topics/state/topics.ts';
 import { LetterFailures } from '../failures.ts';
-import type { JobStates, State } from '../job-state.ts';
+import { isForgotten, type JobStates, type State } from '../job-state.ts';
 import { earlyLossReason } from '../kept-results/status.ts';
 import type { NoteReader } from '../notes/note-reader.ts';
 import type { Trace, Tracer } from '../trace.ts';
@@ -78,7 +78,7 @@ export class EndReader {
       return endOf({ ...state, ...(await new LetterFailures(this.#parts, group).at(state.letter.offset)) }, trace);
 
     // A result lies behind its job in the log. So its absence proves something only while the job's own entry is there.
-    const wasPassed = state.state === 'finished' || state.state === 'notRetained';
+    const wasPassed = state.state === 'finished' || state.state === 'notRetained' || isForgotten(state);
     const end = wasPassed && trace.storedPosition < context.state.startPosition() ? NOT_RETAINED : endOf(state, trace);
     const reason = end === NOT_RETAINED ? earlyLossReason(context) : undefined;
     return reason === undefined ? end : { state: 'unknown', reason };
@@ -109,12 +109,13 @@ const finishedWith = (json: string, wantsResult: boolean): EndOfJob =>
 const NOT_RETAINED: EndOfJob = { state: 'unknown', reason: 'retention has deleted its end' };
 
 /** The end of a job that has no result in the log. */
-function endOf({ state, reason }: State, { isComplete, isRolledBack }: Trace): EndOfJob {
+function endOf(found: State, { isComplete, isRolledBack }: Trace): EndOfJob {
+  const { state, reason } = found;
   if (state === 'deadLetter') return { state, ...(reason !== undefined && { reason }) };
   if (state === 'removed') return { state: 'skipped', reason: 'it was removed' };
   if (state === 'notRetained' && isRolledBack) return { state: 'skipped', reason: 'its transaction was rolled back' };
   if (state === 'expired') return { state: 'skipped', reason: 'it has expired' };
-  if (state === 'finished')
+  if (state === 'finished' || isForgotten(found))
     return { state: 'skipped', reason: 'it was passed without a run: removed, expired, filtered or skipped' };
   if (state === 'unknown' && reason !== undefined) return { state: 'skipped', reason };
   if (isUnfinished({ state })) return { state: 'unknown', reason: 'its group was deleted' };

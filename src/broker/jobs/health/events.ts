@@ -22,6 +22,11 @@ export function noteFinished(
   if (worker !== undefined) worker.failures.length = 0;
 }
 
+/** A worker has acknowledged jobs without a run. It may have reported them as expired before. */
+export function noteSkipped(context: BrokerContext, group: string, topicId: number, count: number): void {
+  attemptsOf(context, group, topicId).settle(count);
+}
+
 export function noteFailed(
   context: BrokerContext,
   group: string,

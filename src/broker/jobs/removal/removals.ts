@@ -8,6 +8,7 @@ import type { PlainCommand } from '../../state/commands.ts';
 import type { BrokerStateMachine } from '../../state/state-machine.ts';
 import type { Candidate, Scope } from '../lists/candidates.ts';
 import type { Run } from '../state/commands.ts';
+import type { EarlierCopies } from './earlier-copies.ts';
 
 /** Jobs in one entry, which is applied in one turn. */
 const PER_ENTRY = 1_024;
@@ -39,9 +40,12 @@ export class Removals {
    * Call it in the turn in which the search has ended.
    * @throws LedgerError TOO_MANY, BAD_REQUEST, and any error of a command
    */
-  async of(state: RemovableState, jobs: readonly Candidate[]): Promise<Removed> {
+  async of(state: RemovableState, jobs: readonly Candidate[], copies: EarlierCopies): Promise<Removed> {
     const { relocated } = this.#scope.context.state;
     const { changes } = relocated;
+    // A repeated request would not find a removed job again, so its copies go first.
+    await copies.remove();
+
     for (let at = 0; at < jobs.length; at += PER_ENTRY) {
       const piece = jobs.slice(at, at + PER_ENTRY);
       if (state === 'delayed') await this.#cancel(piece);

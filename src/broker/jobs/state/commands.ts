@@ -32,3 +32,11 @@ export const REMOVAL_COMMANDS = {
     runs: field<readonly Run[]>(),
   }),
 };
+
+/** A place of a job in its topic, or among the dead letters of its group. */
+export type JobCopy = readonly [topicId: number, queueId: number, offset: number];
+
+export const COPY_COMMANDS = {
+  /** Removes the originals of dead letters, and letters that were retried. It passes over any other place. */
+  jobCopiesRemove: command(167, LevelOf.skippedJobs, { group: text, copies: field<readonly JobCopy[]>() }),
+};

@@ -30,6 +30,8 @@ export interface DialogProps extends JobList {
 interface OneJob extends Omit<JobList, 'answer'> {
   readonly answer: PageBase & Pick<JobsPage, 'topic' | 'state'>;
   readonly job: Pick<JobRow, 'msgId' | 'keys' | 'bodyStart' | 'reason' | 'dueMs'>;
+  /** Leaves the job's own page, which a removed job does not have. */
+  readonly leave?: () => void;
 }
 
 const flagsOf = ({ group, answer }: Omit<OneJob, 'job'>): string =>
@@ -111,6 +113,13 @@ export function finish({ notify, refresh, onClose }: Omit<DialogProps, 'answer'>
   onClose();
 }
 
+function finishRemoval(
+  { leave, refresh, ...props }: Omit<OneJob, 'job'> & Pick<DialogProps, 'onClose'>,
+  text: string,
+): void {
+  finish({ ...props, refresh: leave ?? refresh }, { text, severity: 'good', isForNextPage: leave !== undefined });
+}
+
 function startedNotice({ started, failed }: Started): Notice {
   const missed = [...new Set(failed.map(({ brokerName, code }) => `${brokerName} (${code})`))].join(', ');
   const text = `${formatNumberOf(started, 'job')} can run now.${missed === '' ? '' : ` Retries may still wait at broker group ${missed}.`}`;
@@ -155,9 +164,7 @@ function RemoveDialog({ job, ...props }: OneJob & Pick<DialogProps, 'onClose'>):
   const { group, answer, onClose } = props;
   const { isRunning, error, run } = useAction();
   const remove = (): void =>
-    run('removeJob', { group, topic: answer.topic, msgId: job.msgId }, ({ message }) =>
-      finish(props, { text: message, severity: 'good' }),
-    );
+    run('removeJob', { group, topic: answer.topic, msgId: job.msgId }, ({ message }) => finishRemoval(props, message));
   const effect =
     answer.state === 'delayed'
       ? 'The job is cancelled for all groups that read the topic.'
@@ -183,9 +190,7 @@ function EndDialog({ job, ...props }: OneJob & Pick<DialogProps, 'onClose'>): JS
   const { group, answer, onClose } = props;
   const { isRunning, error, run } = useAction();
   const end = (): void =>
-    run('endJob', { group, topic: answer.topic, msgId: job.msgId }, ({ message }) =>
-      finish(props, { text: message, severity: 'good' }),
-    );
+    run('endJob', { group, topic: answer.topic, msgId: job.msgId }, ({ message }) => finishRemoval(props, message));
   return h(
     Dialog,
     {

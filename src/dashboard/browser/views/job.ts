@@ -9,6 +9,7 @@ import { addressOf } from '../address.ts';
 import { type Facts, FactsAndContent, Preformatted } from '../content.ts';
 import { Head, Name, Panel, Time, TimeTitle } from '../elements.ts';
 import { type Column, Table } from '../list.ts';
+import { goTo } from '../navigation.ts';
 import { Progress } from '../progress.ts';
 import { useTimeFormat } from '../settings.ts';
 import type { ViewProps } from '../view.ts';
@@ -123,6 +124,7 @@ function Acts({
     job,
     refresh,
     notify,
+    leave: () => goTo(['jobs', group]),
     isSmall: false,
   });
 }

@@ -2,7 +2,7 @@ import { h, type JSX } from 'preact';
 import type { JobState } from '../../../client/results/job-state.ts';
 import type { ConsumedBy } from '../../api/messages.ts';
 import { formatTime } from '../../texts/format.ts';
-import { JOB_STATE_TEXTS, jobDetails } from '../../texts/job-texts.ts';
+import { jobDetails, stateText } from '../../texts/job-texts.ts';
 import { SkipOneButton } from '../actions/skip-one.ts';
 import { Empty, Link, Name, NameLink, type Severity, Status } from '../elements.ts';
 import { type Column, Table } from '../list.ts';
@@ -12,6 +12,7 @@ import type { ViewProps } from '../view.ts';
 const SEVERITIES: { readonly [State in JobState['state']]?: Severity } = {
   finished: 'good',
   retrying: 'warning',
+  expired: 'warning',
   deadLetter: 'bad',
 };
 
@@ -73,9 +74,10 @@ export function statesOf(jobs: readonly JobState[], consumers: readonly Consumed
   ];
 }
 
-export function State({ job: { group, state, letter } }: { readonly job: JobState }): JSX.Element {
-  const text = JOB_STATE_TEXTS[state];
-  const severity = SEVERITIES[state];
+export function State({ job }: { readonly job: JobState }): JSX.Element {
+  const { group, state, letter, isPassed } = job;
+  const text = stateText(job);
+  const severity = isPassed === true ? undefined : SEVERITIES[state];
   const label =
     letter === undefined
       ? text

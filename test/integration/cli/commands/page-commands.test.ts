@@ -47,8 +47,10 @@ test('command line: message list and message status show the state in each group
   expect(await json('message list orders --broker-group a --queue 0')).toMatchObject({
     messages: ids.toReversed().map((msgId) => ({ msgId })),
   });
-  expect((await run('message list orders')).stdout).toMatch(/o-3 .*billing: waiting behind 1, mail: committed/);
-  expect((await run(`message status ${ids[0]}`)).stdout).toMatch(/offset 0.*billing +committed/s);
+  expect((await run('message list orders')).stdout).toMatch(/o-3 .*billing: waiting behind 1, mail: unknown/);
+  expect((await run(`message status ${ids[0]}`)).stdout).toMatch(
+    /offset 0.*billing +committed +unknown +the group began behind/s,
+  );
   expect(await run('message status o-1')).toMatchObject({
     exit: 2,
     stderr: expect.stringContaining('not a message id'),

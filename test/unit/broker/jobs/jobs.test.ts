@@ -172,7 +172,7 @@ describe('the state of a job', () => {
     expect(await Promise.all([jobs.stateOf(0), jobs.stateOf(1), jobs.stateOf(0, 'other')])).toEqual([
       { group: 'g', state: 'deadLetter', attempts: 1 },
       { group: 'g', state: 'finished' },
-      { group: 'other', state: 'finished' },
+      { group: 'other', state: 'finished', isPassed: true },
     ]);
   });
 

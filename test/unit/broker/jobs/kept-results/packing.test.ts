@@ -35,7 +35,7 @@ test('a job is finished for as long as its result stays', async () => {
   expect((await statesAfter(80)).groups).toBeUndefined();
 });
 
-test('a copied job without a result is not finished, for as long as its result would have stayed', async () => {
+test('a copied job without a result is not finished, even when its result would have gone', async () => {
   const jobs = new Results();
   await jobs.ask(Op.jobQueueMark, JOBS);
   jobs.run({ type: 'retentionSet', name: 'jobs', retentionMs: 365 * DAY, maxBytes: SEGMENT });
@@ -50,7 +50,7 @@ test('a copied job without a result is not finished, for as long as its result w
 
   expect(await states()).toEqual(['finished', 'unknown']);
   await jobs.pass(80);
-  expect(await states()).toEqual(['finished', 'finished']);
+  expect(await states()).toEqual(['finished', 'unknown']);
 });
 
 test('a job that has run again has its newest result, whatever the sizes', async () => {

@@ -1,0 +1,180 @@
+import type { Budget, Task } from '../../../base/task.ts';
+import { OffsetRuns, type ReadonlyRuns } from '../../pop/state/offset-runs.ts';
+import type { PopQueueAddress } from '../../pop/state/pop-queue.ts';
+import { CapturedTable } from '../../state/packed-writer.ts';
+import type { LargeStateTable } from '../../state/state-table.ts';
+import type { TopicState } from '../../topics/state/topics.ts';
+
+interface Row extends PopQueueAddress {
+  readonly offsets: OffsetRuns;
+}
+/** The offsets are the bytes of OffsetRuns.copy(). Below feature level 11, they are a list. */
+type PackedRow = readonly [group: string, topicId: number, queueId: number, offsets: number[] | Uint8Array];
+
+/** Gives an offset for each queue of a group. */
+export type OffsetOf = (place: PopQueueAddress) => number;
+/** The table has dropped the offsets of a place below `end`. */
+export type Forgotten = readonly [place: PopQueueAddress, end: number];
+
+const keyOf = ({ group, topicId, queueId }: PopQueueAddress): string => `${topicId} ${queueId} ${group}`;
+
+/** A set of offsets for each pair of group and queue. Its owner bounds its size. */
+export class RunTable implements LargeStateTable {
+  readonly name: string;
+  readonly level: number;
+  readonly #rows = new Map<string, Row>();
+  #size = 0;
+  #runCount = 0;
+
+  constructor(name: string, level: number) {
+    this.name = name;
+    this.level = level;
+  }
+
+  /** Number of all offsets. */
+  get size(): number {
+    return this.#size;
+  }
+
+  get runCount(): number {
+    return this.#runCount;
+  }
+
+  of(place: PopQueueAddress): ReadonlyRuns | undefined {
+    return this.#rows.size === 0 ? undefined : this.#rows.get(keyOf(place))?.offsets;
+  }
+
+  has(place: PopQueueAddress, offset: number): boolean {
+    return this.of(place)?.has(offset) === true;
+  }
+
+  /** Number of the offsets, or of the runs, in one topic. */
+  countIn(topicId: number, unit: 'size' | 'runCount'): number {
+    let count = 0;
+    for (const row of this.#rows.values()) if (row.topicId === topicId) count += row.offsets[unit];
+    return count;
+  }
+
+  /** Adds the offsets [from, to). Some of them may be in the table already. */
+  addRun(place: PopQueueAddress, from: number, to: number): void {
+    this.#change(this.#rows.get(keyOf(place)) ?? this.#newRow(place), (offsets) => {
+      for (let start = offsets.firstMissing(from); start < to; start = offsets.firstMissing(start))
+        offsets.add(start, Math.min(to, offsets.firstFrom(start)));
+    });
+  }
+
+  deleteFrom(place: PopQueueAddress, offset: number): void {
+    const row = this.#rows.get(keyOf(place));
+    if (row === undefined || row.offsets.firstFrom(offset) === Number.POSITIVE_INFINITY) return;
+
+    this.#drop(row);
+    this.#change(this.#newRow(row), (kept) => {
+      for (const [from, to] of row.offsets.runs()) kept.add(from, Math.min(to, offset));
+    });
+  }
+
+  deleteBelow(offsetOf: OffsetOf): void {
+    for (const row of this.#rows.values()) {
+      const offset = offsetOf(row);
+      if (row.offsets.first < offset) this.#change(row, (offsets) => offsets.deleteBelow(offset));
+    }
+  }
+
+  /**
+   * Drops old runs until `runCount` are left, as far as it can. The largest rows go first and keep their newer half, so
+   * a busy queue does not push out the few runs of a quiet one.
+   * @param endOf the offset from which a row must stay
+   */
+  shrinkTo(runCount: number, endOf: OffsetOf): Forgotten[] {
+    const rows = [...this.#rows.values()].filter((row) => row.offsets.first < endOf(row));
+    const forgotten: Forgotten[] = [];
+    for (const row of rows.sort((a, b) => b.offsets.runCount - a.offsets.runCount)) {
+      if (this.#runCount <= runCount) break;
+      const runs = Math.ceil(Math.min(this.#runCount - runCount, row.offsets.runCount / 2));
+      const end = endOfRuns(row.offsets, runs, endOf(row));
+      this.#change(row, (offsets) => offsets.deleteBelow(end));
+      forgotten.push([row, end]);
+    }
+    return forgotten;
+  }
+
+  /** @param id of the only topic to drop; default: all */
+  dropGroup(name: string, id?: number): void {
+    for (const row of this.#rows.values())
+      if (row.group === name && row.topicId === (id ?? row.topicId)) this.#drop(row);
+  }
+
+  topicDropped({ id }: TopicState): void {
+    for (const row of this.#rows.values()) if (row.topicId === id) this.#drop(row);
+  }
+
+  #newRow({ group, topicId, queueId }: PopQueueAddress): Row {
+    return { group, topicId, queueId, offsets: this.newRuns() };
+  }
+
+  protected newRuns(): OffsetRuns {
+    return new OffsetRuns();
+  }
+
+  #change(row: Row, change: (offsets: OffsetRuns) => void): void {
+    this.#count(row, -1);
+    change(row.offsets);
+    this.#count(row, 1);
+
+    if (row.offsets.size === 0) this.#rows.delete(keyOf(row));
+    else this.#rows.set(keyOf(row), row);
+  }
+
+  #drop(row: Row): void {
+    this.#count(row, -1);
+    this.#rows.delete(keyOf(row));
+  }
+
+  #count({ offsets }: Row, sign: 1 | -1): void {
+    this.#size += sign * offsets.size;
+    this.#runCount += sign * offsets.runCount;
+  }
+
+  clear(): void {
+    this.#rows.clear();
+    this.#size = 0;
+    this.#runCount = 0;
+  }
+
+  *capture(budget: Budget): Task<CapturedTable> {
+    const rows: CapturedTable[] = [];
+    for (const { group, topicId, queueId, offsets } of this.#rows.values()) {
+      const address = [group, topicId, queueId].map((value) => CapturedTable.of(value));
+      rows.push(CapturedTable.ofList([...address, this.captureOffsets(offsets)]));
+      if (budget.shouldYield()) yield;
+    }
+    return CapturedTable.ofList(rows);
+  }
+
+  protected captureOffsets(offsets: ReadonlyRuns): CapturedTable {
+    return CapturedTable.ofBytes(offsets.copy());
+  }
+
+  unpack(packed: unknown): void {
+    for (const [group, topicId, queueId, offsets] of packed as PackedRow[]) {
+      const runs = Array.isArray(offsets)
+        ? offsets.flatMap((offset) => [offset + 1, offset])
+        : new Float64Array(Uint8Array.from(offsets).buffer);
+
+      this.#change(this.#newRow({ group, topicId, queueId }), (own) => {
+        for (let at = 0; at < runs.length; at += 2) own.add(runs[at + 1] as number, runs[at] as number);
+      });
+    }
+  }
+}
+
+/** The end of the first `count` runs, or of fewer if they reach `limit`. */
+function endOfRuns(offsets: ReadonlyRuns, count: number, limit: number): number {
+  let end = 0;
+  let left = count;
+  for (const [from, to] of offsets.runs()) {
+    if (left-- === 0 || from >= limit) break;
+    end = Math.min(to, limit);
+  }
+  return end;
+}

@@ -1,0 +1,85 @@
+import { expect, onTestFinished, test } from 'vitest';
+import { StateLimits } from '../../../../src/broker/limits.ts';
+import { formatMessageId } from '../../../../src/protocol/message-id.ts';
+import { Op } from '../../../../src/protocol/operations.ts';
+import { makeBatch } from '../../../tools/support/fake-broker.ts';
+import { SmallDisks } from '../retention/backlog/small-disks.ts';
+
+const COUNT = 40;
+const OFFSETS = Array.from({ length: COUNT }, (_, offset) => offset);
+const JOBS = { group: 'g', topic: 'jobs' };
+const idHigh = Uint8Array.of(9, 9, 9, 9, 9, 9, 9, 9);
+const idOf = (low: number): string => formatMessageId({ high: idHigh, low });
+
+/** Jobs whose ids are their offsets. */
+function jobsWith(limits: Partial<Record<keyof typeof StateLimits, number>>): SmallDisks {
+  const before = { ...StateLimits };
+  Object.assign(StateLimits, limits);
+  onTestFinished(() => void Object.assign(StateLimits, before));
+
+  const jobs = new SmallDisks();
+  jobs.broker.sent(jobs.session, 'jobs', 0, makeBatch({ idHigh, count: COUNT }));
+  return jobs;
+}
+
+const statesOf = (jobs: SmallDisks, group = 'g'): Promise<unknown[]> =>
+  Promise.all(
+    OFFSETS.map(async (low) => (await jobs.ask(Op.jobState, { ...JOBS, group, id: idOf(low) })).groups?.[0]?.state),
+  );
+
+async function acknowledge(jobs: SmallDisks, isSkipped: (offset: number) => boolean): Promise<void> {
+  const { checkpoint } = await jobs.pop({ maxMessages: COUNT });
+  const ranges = OFFSETS.map((offset) => ({ queueId: 0, checkpoint, offset, count: 1, isSkipped: isSkipped(offset) }));
+  await jobs.ask(Op.popAckRanges, { ...JOBS, ranges, mayWait: false });
+}
+
+test('a full table of skipped jobs makes old jobs unknown, and no skipped one finished', async () => {
+  const jobs = jobsWith({ maxSkippedRuns: 8 });
+  await acknowledge(jobs, (offset) => offset % 2 === 1);
+  jobs.expectSameElsewhere();
+  jobs.state.restore(jobs.state.snapshot());
+
+  const states = await statesOf(jobs);
+  const finished = OFFSETS.filter((offset) => states[offset] === 'finished');
+  expect(new Set(states)).toEqual(new Set(['unknown', 'finished']));
+  expect(finished).toEqual([24, 26, 28, 30, 32, 34, 36, 38]);
+  expect(jobs.state.pop.skipped.jobs.runCount).toBeLessThanOrEqual(8);
+
+  jobs.place('g', 0);
+  await acknowledge(jobs, () => false);
+  expect(new Set(await statesOf(jobs))).toEqual(new Set(['finished']));
+});
+
+test('a removed job whose removal is forgotten is neither finished nor readable', async () => {
+  const jobs = jobsWith({ maxRemovedRuns: 10 });
+  const { checkpoint } = await jobs.pop({ maxMessages: COUNT });
+  const removed = OFFSETS.filter((offset) => offset % 2 === 1);
+  for (const low of removed) await jobs.ask(Op.jobRemove, { ...JOBS, id: idOf(low), force: true });
+  // The first job still runs.
+  const receipts = OFFSETS.slice(1).map((offset) => ({ queueId: 0, checkpoint, offset }));
+  await jobs.ask(Op.popAck, { ...JOBS, receipts });
+  jobs.expectSameElsewhere();
+
+  const states = await statesOf(jobs);
+  expect(new Set(removed.map((offset) => states[offset]))).toEqual(new Set(['unknown', 'removed']));
+  const readable: number[] = [];
+  for (const offset of OFFSETS) {
+    const found: unknown = await jobs.ask(Op.messageGet, { id: idOf(offset), topic: '', queueId: 0, offset: 0 });
+    if (found !== 'MESSAGE_NOT_FOUND') readable.push(offset);
+  }
+  expect(readable).toEqual([0, ...OFFSETS.filter((offset) => states[offset] === 'finished')]);
+  expect(readable).toContain(COUNT - 2);
+});
+
+test('a group that begins behind jobs has not finished them, even if the table of beginnings is full', async () => {
+  const jobs = jobsWith({ maxGroupBeginnings: 0 });
+  jobs.place('late', COUNT);
+  expect(new Set(await statesOf(jobs, 'late'))).toEqual(new Set(['unknown']));
+});
+
+test('the list of finished jobs passes over skipped ones', async () => {
+  const jobs = jobsWith({});
+  await acknowledge(jobs, (offset) => offset > 1 && offset !== 20);
+  const page = await jobs.ask(Op.jobList, { ...JOBS, state: 'finished', limit: 10, after: [] });
+  expect(page.jobs.map(({ offset }) => offset)).toEqual([20, 1, 0]);
+});
