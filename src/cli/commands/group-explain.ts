@@ -5,7 +5,7 @@ import { handlerErrorText, refusedText } from '../../dashboard/diagnosis/evidenc
 import { BLOCKED } from '../../dashboard/diagnosis/limits.ts';
 import { controlRows } from '../../dashboard/texts/control-texts.ts';
 import { causeWithCommand, healthText } from '../../dashboard/texts/health-texts.ts';
-import { paceRows, truePace } from '../../dashboard/texts/pace-texts.ts';
+import { endLabel, paceRows, truePace } from '../../dashboard/texts/pace-texts.ts';
 import type { Context } from '../context.ts';
 import { type ClientFlags, withClientFlags } from '../input/options.ts';
 import { formatFields, formatTable, note, write, writeJson } from '../output/output.ts';
@@ -113,7 +113,7 @@ function fieldsOf(
       'waits for',
       `jobs of ${topic}: \`ledgermq group explain ${other}\``,
     ]),
-    ...paceRows(truePace(page), pop !== null),
+    ...paceRows(truePace(page), pop !== null, endLabel(page)),
     ...page.filters.map(({ topic, text }): [string, string] => ['filter', `${topic}: ${text}`]),
     ...(page.retrying === undefined
       ? []

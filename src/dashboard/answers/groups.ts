@@ -14,7 +14,6 @@ import type { Groups } from '../readings/lists.ts';
 import { throwDenial } from '../refusal.ts';
 import { type Query, rowsOf } from '../rows.ts';
 import { answerOf, diagnosisOf, type Sources } from '../sources.ts';
-import { endLabel, endsUnfinished } from '../texts/pace-texts.ts';
 
 const MAX_MEMBERS = 200;
 
@@ -104,7 +103,7 @@ export async function groupPage(sources: Sources, query: Query): Promise<GroupPa
       (row) => row.group === group || (row.group === '' && queues.some(({ topic }) => topic === row.topic)),
     ),
     ...now,
-    ...pacePlots(histories, pop !== null, endLabel(endsUnfinished(now))),
+    ...pacePlots(histories, pop !== null),
     group,
     cause: withFindings(now.cause, diagnosis, { group, pop, queues: backlogs.of(group)?.queues ?? [] }, viewer),
     ...(now.cause?.remedy && { remedy: now.cause.remedy }),

@@ -87,7 +87,6 @@ export function directionOf({ arrivedPerS, finishedPerS }: Pick<GroupPace, 'arri
 export function pacePlots(
   histories: Histories,
   isPopping: boolean,
-  endLabel = 'finished',
 ): { readonly rates: Plot | null; readonly times: Plot | null } {
   const steps = stepsOf(histories);
   const first = steps.findIndex((step) => step !== null);
@@ -101,7 +100,7 @@ export function pacePlots(
     return { timesMs: shown.map((_, at) => (shown[0] as Step).timeMs + at * HISTORY_STEP_MS), series };
   };
   return {
-    rates: plot({ arrived: (step) => sumOf(step, 'arrivedPerS'), [endLabel]: (step) => sumOf(step, 'finishedPerS') }),
+    rates: plot({ arrived: (step) => sumOf(step, 'arrivedPerS'), ended: (step) => sumOf(step, 'finishedPerS') }),
     times: plot(isPopping ? { wait: popWaitOf, 'in progress': handlingOf } : { wait: streamWaitOf }),
   };
 }

@@ -13,11 +13,8 @@ export function rateTexts({ arrivedPerS, finishedPerS }: GroupPace): readonly [a
   return [text(arrivedPerS), text(finishedPerS)];
 }
 
-/**
- * Whether messages leave the backlog by dying or expiring, or for the retries of a stream. The pace counts those as
- * finished.
- */
-export function endsUnfinished({ queue, stream }: Pick<GroupPage, 'queue' | 'stream'>): boolean {
+/** Whether many messages leave the backlog by dying or expiring, or for the retries of a stream. */
+function endsUnfinished({ queue, stream }: Pick<GroupPage, 'queue' | 'stream'>): boolean {
   return (
     (queue ?? stream)?.trouble?.kind === 'expiring' ||
     queue?.hasNewDeadLetters === true ||
@@ -25,16 +22,22 @@ export function endsUnfinished({ queue, stream }: Pick<GroupPage, 'queue' | 'str
   );
 }
 
-/** The name for a pace's rate of finished messages. */
-export const endLabel = (hasUnfinished: boolean): string => (hasUnfinished ? 'ended in any way' : 'finished');
+type PacedPage = Pick<GroupPage, 'pace' | 'queue' | 'stream'>;
+type EndLabel = 'ended' | 'finished';
 
-/** The pace, with only the messages that a handler has finished. */
-export function truePace(page: Pick<GroupPage, 'pace' | 'queue' | 'stream'>): GroupPace | null {
+/**
+ * A pace counts the messages that have ended in any way. Where that would hide failures, this one has only those that a
+ * handler has finished.
+ */
+export function truePace(page: PacedPage): GroupPace | null {
   const { pace } = page;
   const health = page.queue ?? page.stream;
   if (pace === null || health?.finishedPerMin == null || !endsUnfinished(page)) return pace;
   return { ...pace, finishedPerS: Math.min(pace.finishedPerS, health.finishedPerMin / 60) };
 }
+
+/** What truePace() counts. */
+export const endLabel = (page: PacedPage): EndLabel => (truePace(page) === page.pace ? 'ended' : 'finished');
 
 function goneText({ goneInMs }: GroupPace): string {
   if (goneInMs === null) return 'never at this rate';
@@ -45,7 +48,7 @@ function goneText({ goneInMs }: GroupPace): string {
 export function paceRows(
   pace: GroupPace | null,
   isPopping: boolean,
-  hasUnfinished = false,
+  label: EndLabel = 'ended',
 ): [name: string, value: string][] {
   if (pace === null) return [['pace', 'not known: the brokers need up to 30 s to measure it']];
   const [arrived, finished] = rateTexts(pace);
@@ -56,7 +59,7 @@ export function paceRows(
   ];
   return [
     ['arrived', `${arrived} in the last ${formatDuration(pace.overMs)}`],
-    [endLabel(hasUnfinished), finished],
+    [label, finished],
     ...(isPopping ? ofJobs : [['new messages wait', time(pace.waitMs, 'at this rate')] satisfies [string, string]]),
     ['backlog gone', goneText(pace)],
   ];

@@ -10,6 +10,7 @@ import { isReservedTopic, isRetryTopic, isSystemGroup, retryTopicOf } from '../.
 import { Perm } from '../../protocol/perm.ts';
 import type { ServerView } from '../server-view.ts';
 import type { BrokerCounters, TopicOut } from './broker-counters.ts';
+import type { FlowTotal } from './flows.ts';
 import type { BindGauge, Sampled } from './sampled.ts';
 
 const PROTOCOL = 'native';
@@ -97,7 +98,7 @@ export function bindBroker(
   bindConnections(registry, view);
   bindLags(registry, view, sampled);
   bindPops(registry, view, sampled);
-  bindPace(registry, counters, sampled);
+  bindPace(registry, view, counters, sampled);
   bindControls(registry, view);
   bindBacklogs(registry, view);
   bindResults(registry, view);
@@ -387,13 +388,24 @@ function bindPops(registry: MetricsRegistry, view: ServerView, sampled: Sampled)
   });
 }
 
-function bindPace(registry: MetricsRegistry, { jobs, notes }: BrokerCounters, sampled: Sampled): void {
-  for (const count of ['arrived', 'finished'] as const) {
-    registry.source(`ledgermq_consumer_${count}_messages_total`, function* (emit) {
-      for (const { group, topic, [count]: messages } of sampled.flows.values())
-        yield emit(messages, group, topic, String(isRetryTopic(topic)), isSystem(topic, group));
+function bindPace(
+  registry: MetricsRegistry,
+  view: ServerView,
+  { jobs, notes }: BrokerCounters,
+  sampled: Sampled,
+): void {
+  const bindFlow = (name: 'arrived' | 'ended' | 'finished', countOf: (flow: FlowTotal) => number): void => {
+    registry.source(`ledgermq_consumer_${name}_messages_total`, function* (emit) {
+      for (const flow of sampled.flows.values()) {
+        const { group, topic } = flow;
+        yield emit(countOf(flow), group, topic, String(isRetryTopic(topic)), isSystem(topic, group));
+      }
     });
-  }
+  };
+  bindFlow('arrived', ({ arrived }) => arrived);
+  bindFlow('ended', ({ ended }) => ended);
+  bindFlow('finished', ({ group, topic, ended }) => view.broker?.finishedJobs(group, topic) ?? ended);
+
   for (const time of ['wait', 'handling'] as const) {
     registry.histogram(`ledgermq_consumer_${time}_seconds`, function* (emit) {
       for (const [group, counts] of jobs) yield emit(counts[`${time}Seconds`], group);

@@ -10,7 +10,7 @@ import { type QueueState, queueKey } from '../../broker/topics/state/topics.ts';
 export interface Flow {
   readonly arrived: number;
   /** Acknowledged, committed, skipped or given up. */
-  readonly finished: number;
+  readonly ended: number;
 }
 
 /** One reading of some queues of a group. */
@@ -32,8 +32,8 @@ export class Progress {
 
   /** @returns null if the readings cannot be compared, or the group was moved back between them */
   since(before: Progress): Flow | null {
-    const flow = { arrived: this.#stored - before.#stored, finished: this.#done - before.#done };
-    return this.#layout === before.#layout && flow.arrived >= 0 && flow.finished >= 0 ? flow : null;
+    const flow = { arrived: this.#stored - before.#stored, ended: this.#done - before.#done };
+    return this.#layout === before.#layout && flow.arrived >= 0 && flow.ended >= 0 ? flow : null;
   }
 }
 
@@ -60,7 +60,7 @@ export function* addFlows(
     const before = totals.get(key);
     const flow = before === undefined ? null : progress.since(before.progress);
     const arrived = (before?.arrived ?? 0) + (flow?.arrived ?? 0);
-    next.set(key, { group, topic, progress, arrived, finished: (before?.finished ?? 0) + (flow?.finished ?? 0) });
+    next.set(key, { group, topic, progress, arrived, ended: (before?.ended ?? 0) + (flow?.ended ?? 0) });
     if (budget.shouldYield(1)) yield;
   }
   return next;

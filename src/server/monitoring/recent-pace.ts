@@ -37,7 +37,7 @@ export class RecentPace {
     const flow = last === null ? null : progress.since(last.progress);
     if (last !== null && flow !== null) {
       this.#arrived.add(step, (flow.arrived * 1_000) / (atMs - last.atMs));
-      this.#finished.add(step, (flow.finished * 1_000) / (atMs - last.atMs));
+      this.#finished.add(step, (flow.ended * 1_000) / (atMs - last.atMs));
     }
     if (jobs === undefined) return;
     for (const figure of Object.keys(JOB_FIGURES) as JobFigure[]) {

@@ -445,7 +445,7 @@ export const ANSWERS: Pages = {
     },
     rates: plot(
       ['arrived', (part) => 1_200 + 300 * Math.sin(9 * part)],
-      ['finished', (part) => 1_250 - 400 * part * part],
+      ['ended', (part) => 1_250 - 400 * part * part],
     ),
     times: plot(['wait', (part) => 300 + 9_800 * part * part]),
   },

@@ -92,7 +92,7 @@ describe('workers', () => {
     expect(pace?.waitMs).toBeGreaterThan(10_000);
     expect(rates?.series.map(({ label, values }) => [label, values.at(-1)?.toFixed(1)])).toEqual([
       ['arrived', '1.4'],
-      ['finished', '0.8'],
+      ['ended', '0.8'],
     ]);
     expect(times?.series[1]?.values).toEqual(rates?.timesMs.map(() => 5_000));
   });

@@ -1,7 +1,7 @@
 import { Fragment, h, type JSX } from 'preact';
 import type { GroupPage, GroupPops } from '../../api/groups.ts';
 import { formatAtLeast, formatCount, formatDuration, UNKNOWN } from '../../texts/format.ts';
-import { rateTexts, truePace } from '../../texts/pace-texts.ts';
+import { endLabel, rateTexts, truePace } from '../../texts/pace-texts.ts';
 import { Link, type Tile, Tiles } from '../elements.ts';
 import { TrendText } from './groups.ts';
 
@@ -83,7 +83,7 @@ function rateTiles(page: GroupPage): Tile[] {
   const over = pace === null ? 'not measured yet' : `last ${formatDuration(pace.overMs)}`;
   return [
     ['Arrived', arrived, over],
-    ['Finished', finished, over],
+    [endLabel(page) === 'ended' ? 'Ended' : 'Finished', finished, over],
   ];
 }
 

@@ -97,10 +97,11 @@ describe('metrics of features', () => {
     ]);
     await client.producer().send({ topic: 'jobs', body: 'x' });
     const later = await page();
-    const flows = ['arrived', 'finished'].map((name) =>
+    const flows = ['arrived', 'ended', 'finished'].map((name) =>
       metricValue(later, `ledgermq_consumer_${name}_messages_total`, { topic: 'jobs' }),
     );
-    expect(flows).toEqual([1, 0]);
+    // The first two count from the first scrape on. The dead letter is not finished.
+    expect(flows).toEqual([1, 0, 1]);
     await client.admin().deleteTopic('jobs');
   });
 

@@ -13,7 +13,7 @@ test('the counters of a group begin at 0, follow its backlog, and do not fall wh
     totals = atOnce(
       addFlows(totals, await consumerLags(broker.machine, broker.scheduler, broker.replica.logTimeMs()), NO_LIMIT),
     );
-    return [...totals.values()].flatMap(({ arrived, finished }) => [arrived, finished]);
+    return [...totals.values()].flatMap(({ arrived, ended }) => [arrived, ended]);
   };
   const finish = async (maxMessages: number): Promise<unknown> =>
     broker.ack(session, await broker.pop(session, { maxMessages }));
