@@ -51,6 +51,8 @@ export interface DiskFile {
   sync(): Promise<void>;
   truncate(sizeBytes: number): Promise<void>;
   sizeBytes(): Promise<number>;
+  /** Stays the same while the file exists, also if its volume moves to another machine. A copy of it has another one. */
+  identity(): Promise<string>;
   /** Whether any directory still has a link to the file. Missing on disks without hard links. */
   hasName?(): Promise<boolean>;
   close(): Promise<void>;

@@ -77,6 +77,7 @@ export const EVENTS = {
   'divergence not noted': 'warn',
   'snapshot damaged': 'warn',
   'snapshot repaired': 'info',
+  'directory is a copy': 'warn',
   'vote floor waits': 'warn',
   'vote floor lifted': 'info',
   'vote floor lowered': 'info',
@@ -248,6 +249,8 @@ export const EXPLANATIONS: Readonly<Partial<Record<EventName, string>>> = {
   'derived files written again': 'The disk has space again, and the index files are being saved.',
   'divergence not noted':
     "This log differs from the group's, and that could not be saved in meta.json for the next start.",
+  'directory is a copy':
+    'The copy may lack acknowledged entries. The replica votes again when it has caught up or all other voters answer.',
   'vote floor waits':
     'This replica may have lost acknowledged entries. It restricts its vote until it has them or all other voters answer.',
   'waits for a majority of the others':

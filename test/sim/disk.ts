@@ -51,6 +51,8 @@ export class SimDisk {
   /** Memory lent to the process that has the disk mounted. */
   readonly memory = new LentMemory();
   #boots = 1;
+  readonly #inodeNumbers = new WeakMap<Inode, number>();
+  #numberedInodes = 0;
 
   constructor(name: string, scheduler: SimScheduler, capacityBytes = 4 * 1024 ** 3) {
     this.name = name;
@@ -179,6 +181,11 @@ export class SimDisk {
 
   get bootId(): string {
     return `${this.name}-boot-${this.#boots}`;
+  }
+
+  identityOf(inode: Inode): string {
+    if (!this.#inodeNumbers.has(inode)) this.#inodeNumbers.set(inode, ++this.#numberedInodes);
+    return `${this.name} ${this.#inodeNumbers.get(inode)}`;
   }
 
   usedBytes(): number {
@@ -490,6 +497,10 @@ class SimFile implements DiskFile {
       this.#check<number>('stat', false) ??
       this.#disk.operate(this.#owner, 0, false, () => this.#inode.visible.sizeBytes)
     );
+  }
+
+  identity(): Promise<string> {
+    return this.#check<string>('stat', false) ?? Promise.resolve(this.#disk.identityOf(this.#inode));
   }
 
   close(): Promise<void> {

@@ -150,6 +150,12 @@ class NodeDiskFile implements DiskFile {
     return (await this.#stat()).size;
   }
 
+  /** The device's number is left out, because it changes when a volume is attached elsewhere. */
+  async identity(): Promise<string> {
+    const { ino, birthtimeMs } = await this.#stat();
+    return `${ino} ${birthtimeMs}`;
+  }
+
   async hasName(): Promise<boolean> {
     return (await this.#stat()).nlink > 0;
   }

@@ -30,6 +30,8 @@ const At = {
   voteFloorTerm: 56,
   /** 0 in files of older releases. */
   recordsWrites: 64,
+  /** 0 in files of older releases. */
+  fileId: 68,
   checksum: SECTOR_BYTES - 4,
   opaque: SECTOR_BYTES,
 } as const;
@@ -49,6 +51,8 @@ export interface StoredHardState extends HardState {
    * its first save.
    */
   readonly recordsWrites?: boolean;
+  /** HardStateFile.id at the last start. A file with another id is a copy. An older release drops it with its first save. */
+  readonly fileId?: number;
   /** Bytes of the caller: formation, incarnation. At most MAX_HARD_STATE_OPAQUE_BYTES. */
   readonly opaque: Uint8Array;
 }
@@ -71,6 +75,7 @@ export function encodeHardState(state: StoredHardState, sequence: number, into: 
   writeU53(into, At.voteFloor, state.voteFloor);
   writeU53(into, At.voteFloorTerm, state.voteFloorTerm ?? 0);
   writeU32(into, At.recordsWrites, state.recordsWrites === true ? 1 : 0);
+  writeU32(into, At.fileId, state.fileId ?? 0);
 
   into.set(state.opaque, At.opaque);
   writeU32(into, At.opaqueChecksum, crc32(state.opaque));
@@ -99,6 +104,7 @@ export function decodeHardState(slot: Uint8Array): HardStateSlot | 'empty' | 'ba
   const opaqueIsWhole = crc32(opaque) === readU32(slot, At.opaqueChecksum);
 
   const voteFloorTerm = readU53(slot, At.voteFloorTerm);
+  const fileId = readU32(slot, At.fileId);
   return {
     sequence: readU53(slot, At.sequence),
     opaqueIsWhole,
@@ -109,6 +115,7 @@ export function decodeHardState(slot: Uint8Array): HardStateSlot | 'empty' | 'ba
       voteFloor: readU53(slot, At.voteFloor),
       ...(voteFloorTerm === 0 ? {} : { voteFloorTerm }),
       ...(readU32(slot, At.recordsWrites) === 0 ? {} : { recordsWrites: true }),
+      ...(fileId === 0 ? {} : { fileId }),
       opaque: opaqueIsWhole ? opaque : new Uint8Array(0),
     },
   };
@@ -169,6 +176,8 @@ interface Waiter {
  * newest state.
  */
 export class HardStateFile {
+  /** Tells this file from its copies. Never 0. */
+  readonly id: number;
   readonly #file: DiskFile;
   readonly #buffer: Uint8Array;
   #sequence: number;
@@ -178,7 +187,8 @@ export class HardStateFile {
   #writing = false;
   #failed: Error | null = null;
 
-  private constructor(file: DiskFile, buffer: Uint8Array, sequence: number, state: StoredHardState | null) {
+  private constructor(file: DiskFile, id: number, buffer: Uint8Array, sequence: number, state: StoredHardState | null) {
+    this.id = id;
     this.#file = file;
     this.#buffer = buffer;
     this.#sequence = sequence;
@@ -196,6 +206,7 @@ export class HardStateFile {
     const buffer = disk.allocateAligned(SLOT_BYTES);
 
     try {
+      const id = crc32(Buffer.from(await file.identity())) || 1;
       const bytes = new Uint8Array(2 * SLOT_BYTES);
       const readBytes = await file.read(bytes, 0);
       if (readBytes < bytes.length) {
@@ -205,7 +216,7 @@ export class HardStateFile {
         await file.write(buffer, 0);
         await file.write(buffer, SLOT_BYTES);
         await disk.syncDirectory(directory);
-        return new HardStateFile(file, buffer, 0, null);
+        return new HardStateFile(file, id, buffer, 0, null);
       }
 
       const newest = newestOf(bytes, path);
@@ -221,7 +232,7 @@ export class HardStateFile {
         await file.write(buffer, at);
       }
 
-      return new HardStateFile(file, buffer, newest?.sequence ?? 0, newest?.state ?? null);
+      return new HardStateFile(file, id, buffer, newest?.sequence ?? 0, newest?.state ?? null);
     } catch (error) {
       await file.close();
       throw error;

@@ -92,6 +92,8 @@ export interface Recovered {
   readonly memberships: readonly { readonly index: number; readonly membership: GroupMembership }[];
   /** See RecoverOptions.forced. */
   readonly isForced: boolean;
+  /** The directory was copied since the last start, so this replica may have acknowledged entries that it lacks. */
+  readonly isCopy: boolean;
 }
 
 /**
@@ -188,18 +190,19 @@ async function recoverWithHardState(
 
   const isEndKnown = !isRecorded || (recorder !== null && recorder.found.end !== null);
   const membershipIndex = isForced ? 0 : (options.newestMembershipIndex ?? 0);
-  const floor = isEndKnown ? floorOf(log, membershipIndex, isRecorded) : UNKNOWN_END;
+  const isCopy = !isForced && stored.fileId !== undefined && stored.fileId !== hardState.id;
+  const floor = isEndKnown && !isCopy ? floorOf(log, membershipIndex, isRecorded) : UNKNOWN_END;
 
   // Save the record of the log's end before the hard state says that there is one. A record that shows missing entries
   // is not overwritten.
   const isWhole = isEndKnown && !log.recovery.isShortened;
   if (isWhole) await log.acceptEnd();
   const recordsWrites = recorder !== null && (isWhole || isRecorded);
-  const run = { ...stored, durableEndPosition, recordsWrites };
+  const run = { ...stored, durableEndPosition, recordsWrites, fileId: hardState.id };
   await markRun(hardState, run, options.flush === 'async' ? bootId : null, floor);
 
   const applied = { index: restored?.index ?? 0, position: restored?.position ?? BLOCK_BYTES };
-  return { log, hardState, snapshots, groupIndex, applied, memberships, isForced };
+  return { log, hardState, snapshots, groupIndex, applied, memberships, isForced, isCopy };
 }
 
 function trustOf(hasRecords: boolean, isForced: boolean): WriteRecorderOptions['trusts'] {
@@ -341,8 +344,8 @@ async function markRun(
 
   const hasSameFloor = known !== null && floor.voteFloor === known.voteFloor;
   const hasSameEnd = known?.durableEndPosition === stored.durableEndPosition;
-  const hasSameMark = known?.recordsWrites === stored.recordsWrites;
-  if (hasSameFloor && hasSameEnd && hasSameMark && bufferedBootOf(stored) === bufferedBoot) return;
+  const hasSameMarks = known?.recordsWrites === stored.recordsWrites && known?.fileId === stored.fileId;
+  if (hasSameFloor && hasSameEnd && hasSameMarks && bufferedBootOf(stored) === bufferedBoot) return;
 
   await hardState.save({ ...withBufferedBoot(stored, bufferedBoot), ...floor });
 }

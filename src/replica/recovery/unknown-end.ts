@@ -2,8 +2,9 @@ import type { RaftCore } from '../../raft/types.ts';
 import type { VoteFloor } from '../durable-state.ts';
 
 /**
- * The floor of a replica that has lost the record of its log's end, and so cannot tell whether its log is whole. No log
- * reaches it. The answers of all other voters end it (VoteFloorQuestion), or a leader does (CatchUp).
+ * The floor of a replica that cannot tell whether its log is whole: it has lost the record of its log's end, or runs on a
+ * copy of its directory. No log reaches it. The answers of all other voters end it (VoteFloorQuestion), or a leader does
+ * (CatchUp).
  */
 export const UNKNOWN_END: VoteFloor = { voteFloor: Number.MAX_SAFE_INTEGER, voteFloorTerm: Number.MAX_SAFE_INTEGER };
 

@@ -124,7 +124,8 @@ export function logOptionsOf({
   };
 }
 
-export function reportRecovery(host: Host, { log, applied }: Recovered, startedMs: number): void {
+export function reportRecovery(host: Host, { log, applied, isCopy }: Recovered, startedMs: number): void {
+  if (isCopy) host.event('directory is a copy', { directory: host.config.dataDir });
   host.event('recovered', {
     lastIndex: log.lastIndex,
     appliedIndex: applied.index,

@@ -52,6 +52,7 @@ function withLogFiles(io: Io, write: (file: DiskFile, bytes: Uint8Array, positio
       sync: () => file.sync(),
       truncate: (sizeBytes) => file.truncate(sizeBytes),
       sizeBytes: () => file.sizeBytes(),
+      identity: () => file.identity(),
       close: () => file.close(),
     };
   };

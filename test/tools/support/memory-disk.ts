@@ -73,6 +73,8 @@ interface State {
 }
 
 class Inode {
+  /** 0 until somebody asks for the file's identity. */
+  number = 0;
   /** The page cache, from which reads are served. */
   cached: State = { pages: new Pages(), sizeBytes: 0 };
   stable: State = { pages: new Pages(), sizeBytes: 0 };
@@ -106,6 +108,7 @@ export class MemoryDisk implements Disk {
   #stableNames = new Map<string, Inode>();
   #directoryChanges: { readonly directory: string; change(names: Map<string, Inode>): void }[] = [];
   #boots = 1;
+  #numberedInodes = 0;
   /** Operations of an earlier life never complete. */
   #life = 0;
   capacityBytes: number;
@@ -282,6 +285,10 @@ export class MemoryDisk implements Disk {
       sizeBytes: async () => {
         await this.#do('read', path);
         return inode.cached.sizeBytes;
+      },
+      identity: async () => {
+        inode.number ||= ++this.#numberedInodes;
+        return String(inode.number);
       },
       close: async () => {
         // A real second close fails like this, or closes another file that got the same descriptor.

@@ -62,6 +62,11 @@ export interface Outsider {
   refusal: string | null;
 }
 
+interface CopiedFile {
+  readonly path: string;
+  readonly bytes: Uint8Array;
+}
+
 /** Replicas as processes of one simulated world, and an application that proposes commands continuously. */
 export class Group {
   readonly #world;
@@ -124,10 +129,24 @@ export class Group {
    */
   async outsider(host: string, copyOf?: number): Promise<Outsider> {
     const machine = this.#world.process(host);
-    const source = copyOf === undefined ? null : this.disk(copyOf);
-    const files =
-      source?.paths('/data').map((path) => ({ path, bytes: source.visibleBytes(path) as Uint8Array })) ?? [];
-    await this.act(machine, async (disk) => {
+    await this.#put(machine, copyOf === undefined ? [] : this.copyOf(copyOf));
+    return { machine, events: [], server: null, refusal: null };
+  }
+
+  /** The files of a replica's data directory. */
+  copyOf(id: number): CopiedFile[] {
+    const disk = this.disk(id);
+    return disk.paths('/data').map((path) => ({ path, bytes: disk.visibleBytes(path) as Uint8Array }));
+  }
+
+  /** Replaces the data directory of a replica that is down. */
+  putBack(id: number, files: readonly CopiedFile[]): Promise<void> {
+    return this.#put(this.#machines.get(id) as SimProcess, files);
+  }
+
+  #put(machine: SimProcess, files: readonly CopiedFile[]): Promise<void> {
+    return this.act(machine, async (disk) => {
+      await disk.remove('/data');
       for (const { path, bytes } of files) {
         await disk.mkdir(dirname(path));
         const file = await disk.open(path, { access: 'readwrite', create: true });
@@ -137,7 +156,6 @@ export class Group {
         await disk.syncDirectory(dirname(path));
       }
     });
-    return { machine, events: [], server: null, refusal: null };
   }
 
   /** @param hosts the setting replicas, as hosts by id */
