@@ -10,7 +10,7 @@ export const EVENTS = {
   'open files limit allows fewer client connections': 'warn',
   'start refused': 'fatal',
   recovered: 'info',
-  'no space to form the group': 'warn',
+  'start waits for space': 'warn',
   joining: 'info',
   'replica waits to be added': 'info',
   'segment size adopted': 'info',

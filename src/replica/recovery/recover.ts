@@ -61,6 +61,8 @@ export interface RecoverOptions {
   readonly logHandlers: CommitLogHandlers;
   /** Fetches damaged data from the peers before this replica relies on it. Without it, recovery fails on damage. */
   readonly repair?: RecoveryRepair;
+  /** Repeats a step that a full disk has refused. Without it, recovery fails then. */
+  withSpace?<T>(step: () => Promise<T>): Promise<T>;
   /** Reports each newer membership in the restored state or in the log. It names the peers to ask. */
   onMembership?(index: number, membership: GroupMembership): void;
 }
@@ -188,7 +190,7 @@ async function recoverWithHardState(
   // Under a vote floor, the log ends before its recorded durable end, and a leader will overwrite the damage there.
   if (hasLostEnd) durableEndPosition = Math.min(durableEndPosition, log.endPosition);
 
-  const isEndKnown = !isRecorded || (recorder !== null && recorder.found.end !== null);
+  const isEndKnown = !isRecorded || recorder.found.end !== null;
   const membershipIndex = isForced ? 0 : (options.newestMembershipIndex ?? 0);
   const isCopy = !isForced && stored.fileId !== undefined && stored.fileId !== hardState.id;
   const floor = isEndKnown && !isCopy ? floorOf(log, membershipIndex, isRecorded) : UNKNOWN_END;
@@ -197,7 +199,7 @@ async function recoverWithHardState(
   // is not overwritten.
   const isWhole = isEndKnown && !log.recovery.isShortened;
   if (isWhole) await log.acceptEnd();
-  const recordsWrites = recorder !== null && (isWhole || isRecorded);
+  const recordsWrites = isWhole || isRecorded;
   const run = { ...stored, durableEndPosition, recordsWrites, fileId: hardState.id };
   await markRun(hardState, run, options.flush === 'async' ? bootId : null, floor);
 
@@ -226,7 +228,7 @@ interface Findings {
 }
 
 interface OpenedLog extends Pick<Recovered, 'log' | 'groupIndex' | 'memberships'> {
-  readonly recorder: WriteRecorder | null;
+  readonly recorder: WriteRecorder;
   /** The snapshot that was restored; null: none. */
   readonly restored: SnapshotMeta | null;
 }
@@ -265,14 +267,16 @@ async function restoreAndOpen(options: RecoverOptions, findings: Findings, maxPo
     found(restoredMembership.index, decodeMembership(restoredMembership.body));
   }
 
-  const recorder = await WriteRecorder.open({
-    disk,
-    directory: `${directory}/raft`,
-    flush: options.flush,
-    trusts,
-    ring: options.ring,
-    keepsHiddenRing: findings.keepsHiddenRing ?? false,
-  });
+  const openRecorder = (): Promise<WriteRecorder> =>
+    WriteRecorder.open({
+      disk,
+      directory: `${directory}/raft`,
+      flush: options.flush,
+      trusts,
+      ring: options.ring,
+      keepsHiddenRing: findings.keepsHiddenRing ?? false,
+    });
+  const recorder = await (options.withSpace?.(openRecorder) ?? openRecorder());
 
   const log = await CommitLog.open(
     {

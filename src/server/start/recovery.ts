@@ -13,6 +13,7 @@ import { DerivedStores } from '../storage/derived-files.ts';
 import { LevelGuard } from '../storage/level-guard.ts';
 import { segmentReuseOf } from '../storage/segment-reuse.ts';
 import type { Host, Storage } from './parts.ts';
+import { withSpace } from './space.ts';
 
 export async function openState(host: Host): Promise<Pick<Storage, 'derived' | 'stateMachine'>> {
   const { config, io, options, descriptors } = host;
@@ -58,10 +59,14 @@ export async function openStorage(
   return storage;
 }
 
-/** @param onMembership called with each newer membership that the recovery finds */
+/**
+ * @param isWanted false ends a wait for space
+ * @param onMembership called with each newer membership that the recovery finds
+ */
 export function recoverLog(
   host: Host,
   { derived, stateMachine, levelGuard, repair, isForced }: Storage,
+  isWanted: () => boolean,
   onMembership: (index: number, membership: GroupMembership) => void,
 ): Promise<Recovered> {
   const { config, directory } = host;
@@ -80,6 +85,7 @@ export function recoverLog(
     stateMachine,
     derived,
     repair,
+    withSpace: (step) => withSpace(host, isWanted, step),
     onMembership,
     logHandlers: {
       onDurable: (lastIndex, term) => host.parts().replica?.onDurable(lastIndex, term),

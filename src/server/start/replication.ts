@@ -1,7 +1,5 @@
 /** The third phase of a server's start: the replica, and the background work on its log. */
 import { LOWEST_SERVED_LEVEL } from '../../broker/settings/state/feature-level.ts';
-import { isOutOfSpace } from '../../io/disk.ts';
-import { sleep } from '../../io/waits.ts';
 import type { Raft } from '../../raft/raft.ts';
 import { majorityLossOf, type RecoverNote, removeRecoverNote } from '../../replica/membership/forced-recovery.ts';
 import type { Recovered } from '../../replica/recovery/recover.ts';
@@ -10,29 +8,6 @@ import { QuarantineWatch } from '../storage/quarantine-watch.ts';
 import { hasLostMembership } from './connections.ts';
 import type { Connected, Host } from './parts.ts';
 import { mayCompress } from './recovery.ts';
-
-const SPACE_RETRY_MS = 1_000;
-
-/**
- * Tries again while the disk is full and `isWanted` holds: a full disk delays the formation of the group, but does not
- * stop the replica.
- */
-export async function storeFormation(
-  host: Host,
-  formedWith: Readonly<Record<string, string>>,
-  segmentBytes: number,
-  isWanted: () => boolean,
-): Promise<void> {
-  for (;;) {
-    try {
-      return await host.directory.formed(formedWith, segmentBytes);
-    } catch (error) {
-      if (!isOutOfSpace(error) || !isWanted()) throw error;
-      host.event('no space to form the group', { error: String(error) });
-      await sleep(host.io.clock, SPACE_RETRY_MS);
-    }
-  }
-}
 
 /** @param forced see startRaft() */
 export function makeReplica(

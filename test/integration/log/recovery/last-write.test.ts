@@ -21,12 +21,12 @@ const LARGE = MAX_COPY_BYTES;
 
 async function record(disk: Disk, isCurrent = true): Promise<WriteRecorder> {
   await disk.mkdir(DIRECTORY);
-  return (await WriteRecorder.open({
+  return await WriteRecorder.open({
     disk,
     directory: DIRECTORY,
     flush: 'sync',
     trusts: isCurrent ? 'all' : 'nothing',
-  })) as WriteRecorder;
+  });
 }
 
 describe('the record of the last write', () => {

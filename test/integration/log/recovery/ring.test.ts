@@ -41,14 +41,14 @@ async function open(
   more: Partial<WriteRecorderOptions> = {},
 ): Promise<Opened> {
   const { disk } = world;
-  const recorder = (await WriteRecorder.open({
+  const recorder = await WriteRecorder.open({
     disk,
     directory: RAFT,
     flush: 'sync',
     trusts: 'all',
     ring: ALLOWED,
     ...more,
-  })) as WriteRecorder;
+  });
   return { ...(await openLog(world, options, recorder)), recorder };
 }
 
