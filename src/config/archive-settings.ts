@@ -47,11 +47,14 @@ export const ARCHIVE_SETTINGS = {
   standbyOf: {
     kind: 'text',
     pattern: /^[A-Za-z0-9_-]{0,64}$/,
-    range: 'a clusterId, or empty',
+    range: 'a clusterId, none, or empty',
     default: '',
-    text: 'The other site of an active and a standby cluster, which share the archive. Give it to both. Replicas with empty directories follow that site, and a site that serves stops when the other one is promoted.',
+    text: 'The other site of an active and a standby cluster, which share the archive. Give it to both. Replicas with empty directories follow that site, and a site that serves stops when the other one is promoted. A replica that has run with it does not start without it: set it to none to give up the other site.',
   },
 } as const satisfies Record<string, Setting>;
+
+/** The value of `standbyOf` that gives up the other site. An empty variable cannot say so, because it counts as not set. */
+export const NO_OTHER_SITE = 'none';
 
 type Texts = {
   readonly [K in
@@ -83,6 +86,9 @@ export function archiveProblems(settings: Texts): string[] {
       : addressProblem(archiveAddressOf(settings), names),
     archiveKeyFile === ''
       ? 'archiveKeyFile is needed with archiveUrl: write a key with `openssl rand -base64 32 > FILE`, or set it to none for an archive that is not encrypted'
+      : null,
+    standbyOf !== '' && clusterId === NO_OTHER_SITE
+      ? `clusterId: the other site cannot name this one as ${NO_OTHER_SITE} in its standbyOf; choose another name`
       : null,
     standbyOf === clusterId
       ? `standbyOf must name the other site, but both are ${clusterId}; give each site a clusterId of its own`

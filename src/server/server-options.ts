@@ -38,6 +38,8 @@ export interface ServerOptions {
   readonly archiveStore?: ObjectStore | undefined;
   /** Those of that store. A site proves its promotion with them. */
   readonly archiveKeys?: ArchiveKeys | undefined;
+  /** `standbyOf` is empty because the operator has written so, and not because the setting was lost. */
+  readonly isOnlySite?: boolean;
   /** Simulations use small chunks. */
   readonly archiveChunkBytes?: number;
   /** Default: clients cannot log in. */

@@ -102,10 +102,21 @@ export class DataDirectory implements RoleDirectory {
   /** Call it after identify(). Rejects with LogForeign if the setting contradicts the log, or with a DiskError. */
   async findSegmentBytes(): Promise<void> {
     const segmentBytes = await findSegmentBytes(this.#config, this.#io.disk, this.meta);
-    if (segmentBytes === this.segmentBytes) return;
+    if (segmentBytes !== this.segmentBytes) await this.#changeAtStart({ segmentBytes });
+  }
 
-    // A full disk must not prevent the start. The next change of meta.json stores the size, too.
-    this.#meta = { ...this.meta, segmentBytes };
+  /** Remembers a member's setting `standbyOf`. Rejects with a DiskError. */
+  async noteOtherSite(): Promise<void> {
+    const { standbyOf } = this.#config;
+    if (standbyOf === (this.meta.otherSite ?? '')) return;
+    const noted = this.#work.then(() => this.#changeAtStart({ otherSite: standbyOf }));
+    this.#work = noted.catch(() => undefined);
+    await noted;
+  }
+
+  /** A full disk must not prevent the start. The next change of meta.json then stores this one, too. */
+  async #changeAtStart(news: Partial<Meta>): Promise<void> {
+    this.#meta = { ...this.meta, ...news };
     await this.#replace(this.meta).catch((error: unknown) => {
       if (!isOutOfSpace(error)) throw error;
     });

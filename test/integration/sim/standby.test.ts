@@ -252,6 +252,25 @@ describe('a standby replica', () => {
   });
 });
 
+describe('a member that has run with standbyOf', () => {
+  test.each(['east', 'west'] as const)('does not start without it at %s, while that serves', async (site) => {
+    using world = await running(ALONE);
+    if (site === 'west') await world.run('west', planned);
+    await world.untilServing(site);
+    restart(world, [`${site}-a1`], { standbyOf: '' });
+    await expect(world.pass(1_000)).rejects.toThrow('Set it again, or set it to none');
+  });
+
+  test('forgets the other site when it is told that there is none', async () => {
+    using world = await running(ALONE);
+    for (const isOnlySite of [true, false]) {
+      restart(world, ['east-a1'], { standbyOf: '', isOnlySite });
+      await world.pass(3_000);
+      expect(world.servers.get('east-a1')?.state).toBe('running');
+    }
+  });
+});
+
 describe('an empty replica with standbyOf', () => {
   test('warns of an unfit store, and follows all the same', async () => {
     using world = await running();
@@ -377,7 +396,7 @@ describe('a planned promotion', () => {
 
   test('is refused if the other site does not name this one, or a group is missing', async () => {
     using world = await running({ ...ALONE, groups: ['a', 'b'] });
-    restart(world, ['east-a1'], { standbyOf: '' });
+    restart(world, ['east-a1'], { standbyOf: '', isOnlySite: true });
     await world.pass(5_000);
     await expect(world.run('west', planned)).rejects.toThrow(
       'broker group a of site east would not notice a promotion',

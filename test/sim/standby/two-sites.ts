@@ -155,7 +155,7 @@ export class TwoSites implements Disposable {
   }
 
   /** Like `ledgermq broker`. Does nothing if the replica runs. */
-  start(host: string, more: Partial<BrokerConfig> = {}): void {
+  start(host: string, { isOnlySite = false, ...more }: Partial<BrokerConfig> & { isOnlySite?: boolean } = {}): void {
     if (this.machine(host).alive) return;
     const config = { ...this.configOf(host), ...more };
     this.#configs.set(host, config);
@@ -167,6 +167,7 @@ export class TwoSites implements Disposable {
           limits: { retentionCheckMs: 1_000 },
           archiveStore: this.#storeOf(config.clusterId as SiteName, io, host),
           archiveKeys: KEYS,
+          isOnlySite,
           archiveChunkBytes: 96 * KIB,
           ...this.#options.server?.(io),
           onEvent: (name) => {

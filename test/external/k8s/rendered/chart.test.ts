@@ -129,6 +129,12 @@ describe('the chart', () => {
     expect(variablesOf(broker?.env)).toMatchObject(Object.fromEntries(keys.map((key) => [environmentOf(key), key])));
   });
 
+  test('tells the brokers of a site that has given up the other one, and is otherwise a single site', async () => {
+    const objects = await chartObjects('--set standby.of=none');
+    expect(variablesOf(brokerOf(objects)?.env)).toMatchObject({ LEDGERMQ_STANDBY_OF: 'none' });
+    expect(JSON.stringify(objects)).not.toContain('SITE_STATE');
+  });
+
   test('writes large numbers in full, and starts a rollout for another setting', async () => {
     const [before, after] = await Promise.all([
       chartObjects(),
