@@ -147,6 +147,7 @@ export class Group {
   #put(machine: SimProcess, files: readonly CopiedFile[]): Promise<void> {
     return this.act(machine, async (disk) => {
       await disk.remove('/data');
+      await disk.syncDirectory('/');
       for (const { path, bytes } of files) {
         await disk.mkdir(dirname(path));
         const file = await disk.open(path, { access: 'readwrite', create: true });

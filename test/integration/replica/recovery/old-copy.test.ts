@@ -40,7 +40,7 @@ describe('a replica on a copy of its directory', () => {
     group.kill(copied, 'power');
     group.start(copied, ALL);
     await group.pass(10_000);
-    expect(group.leader).toBeNull();
+    expect([group.servers.get(copied)?.state, group.leader]).toEqual(['running', null]);
 
     group.start(whole, ALL);
     await group.pass(10_000);

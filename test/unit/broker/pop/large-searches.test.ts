@@ -198,7 +198,7 @@ test('a postponed message becomes the first in order when the one before it is a
   const { replica } = leader;
   leader.sent(session, 'T', 150, makeBatch({ count: 3 }));
   apply({ type: 'popTake', group: 'g', topicId: 1, queueId: 150, from: 0, count: 3, invisibleMs: 100 });
-  const taken = replica.appliedIndex();
+  const taken = leader.machine.tokens.of(replica.appliedIndex());
   apply({ type: 'popChange', receipt: ['g', 1, 150, taken, 1], invisibleMs: 500 });
   expect(find(true)).toBe(replica.logTimeMs() + 100);
   apply({ type: 'popAck', receipts: [['g', 1, 150, taken, 0]] });

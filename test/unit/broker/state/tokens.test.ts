@@ -166,7 +166,18 @@ describe('after a recovery', () => {
   });
 });
 
-test('elections leave tokens alone', () => {
+test('after all volumes are put back, which looks like a restart, new tokens are above the lost ones', async () => {
+  const [lost, copy] = [new History(), new History()];
+  lost.elect(1);
+  lost.write(300);
+  const highest = Math.max(lost.join('a'), (await lost.pop()).checkpoint);
+  copy.broker.replica.passTime(lost.now - copy.now);
+  copy.elect(1);
+  expect(copy.join('b')).toBeGreaterThan(highest);
+  expect((await copy.pop()).checkpoint).toBeGreaterThan(highest);
+});
+
+test('elections leave the tokens of owners alone', () => {
   const group = new History();
   const token = group.join('a');
   for (let i = 0; i < 3; i++) group.elect(TERM_GAP - 1);
