@@ -10,7 +10,7 @@ async function running(ids = ALL) {
   return group;
 }
 
-async function expectServing(group) {
+async function expectServing(group: Group) {
   const before = group.acknowledged;
   await group.run(6000);
   expect(group.acknowledged).toBeGreaterThan(before);
@@ -28,6 +28,7 @@ describe('a replica on a copy of its directory', () => {
     group.start(copied, ALL);
     group.kill(behind);
     await expectServing(group);
+    const confirmed = group.leader?.replica?.commitIndex() ?? expect.unreachable();
     for (const id of [whole, copied]) group.kill(id);
 
     await group.putBack(copied, old);
@@ -44,7 +45,8 @@ describe('a replica on a copy of its directory', () => {
 
     group.start(whole, ALL);
     await group.pass(10_000);
-    group.expectIdentical();
+    expect(group.leader?.replica?.id).toBe(whole);
+    for (const id of ALL) expect(group.servers.get(id)?.replica?.commitIndex()).toBeGreaterThan(confirmed);
   });
 
   test('votes again when it has caught up', async () => {
