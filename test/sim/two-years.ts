@@ -45,8 +45,6 @@ class Years {
   readonly #segmentBytes: number;
   /** By user. */
   readonly #waiting = new Map<number, Reminder>();
-  /** The due time of each reminder that was removed. */
-  readonly #removedDueMs: number[] = [];
   #server!: Server;
   ran = 0;
   replaced = 0;
@@ -165,7 +163,7 @@ class Years {
     for (const user of [...due]) {
       const isSoon = (this.#waiting.get(user)?.dueMs ?? 0) > nowMs;
       if (!isSoon || !(await queue.remove({ dedupKey: `${user}` }).catch(() => false))) continue;
-      this.#noteRemoved(user);
+      this.#waiting.delete(user);
       due.delete(user);
     }
     while (due.size > 0 && wrong.length === 0) await sleep(io, 100);
@@ -178,17 +176,11 @@ class Years {
     const removeNext = async (): Promise<void> => {
       for (let user = users.pop(); user !== undefined; user = users.pop()) {
         assert.ok(await queue.remove({ dedupKey: `${user}` }), `the reminder of user ${user} is not found`);
-        this.#noteRemoved(user);
+        this.#waiting.delete(user);
         this.replaced++;
       }
     };
     await Promise.all(range(8).map(removeNext));
-  }
-
-  #noteRemoved(user: number): void {
-    const { dueMs } = this.#waiting.get(user) ?? assert.fail();
-    this.#removedDueMs.push(dueMs);
-    this.#waiting.delete(user);
   }
 
   /** Other traffic, so that a trim frees more than it copies. It ends the segments that have the reminders. */
@@ -205,7 +197,6 @@ class Years {
 
   /**
    * Waits until retention has passed a position, and checks that nothing is left of the reminders that ended before it.
-   * Only removed ones that are due within 40 days stay.
    */
   async untilTrimmed(position: number, io: Io): Promise<void> {
     while (this.#state.startPosition() < position) await sleep(io, 1_000);
@@ -213,10 +204,8 @@ class Years {
     const hours = new Set([...this.#waiting.values()].map(({ dueMs }) => Math.floor(dueMs / HOUR_MS)));
     const emptyHours = wheel.buckets().filter((hour) => !hours.has(hour) && !hours.has(hour - 1));
 
-    const nowMs = io.clock.wallMs();
-    const horizonMs = nowMs + MAX_DELAY_MS;
-    const mayStay = this.#removedDueMs.filter((dueMs) => dueMs > nowMs - MONTH_MS && dueMs <= horizonMs).length;
-    assert.ok(cancelled.messages <= mayStay, `${cancelled.messages} removed reminders stay, and ${mayStay} may`);
+    const horizonMs = io.clock.wallMs() + MAX_DELAY_MS;
+    assert.equal(cancelled.messages, 0, 'removed reminders stay');
     assert.deepEqual(
       emptyHours.filter((hour) => hour * HOUR_MS > horizonMs),
       [],
@@ -232,7 +221,7 @@ class Years {
   /** Of a month's traffic and two copies of the reminders, with room for whole segments. */
   checkDisk(): void {
     const limitBytes = 4 * this.#users * REMINDER_BYTES + 8 * this.#segmentBytes;
-    const logBytes = this.#state.endPosition - this.#state.startPosition();
+    const logBytes = this.#state.logBytesFrom(this.#state.startPosition());
     assert.ok(logBytes < limitBytes + this.#users * REPLACED_SHARE * 4_096, `the log has ${logBytes} bytes`);
   }
 }

@@ -52,7 +52,11 @@ export function backlogFindings(diagnosis: Diagnosed): Finding[] {
       const remedy = `Broker group ${brokerName} cannot free its disks, and refuses sends when they are full: ${backlogText(worst)}.`;
       return { ...about(group), severity: 'bad', kind: 'backlogPinsDisk', title: 'Backlog fills the disks', remedy };
     }
-    const remedy = `Broker group ${brokerName} has kept a backlog for ${Math.floor(ageMs / HOUR_MS)} h, longer than its retention: ${backlogText(worst)}.`;
+    const others =
+      worst.pinsLog === true
+        ? ' Until then, old finished and removed messages of all topics stay on its disks, too.'
+        : '';
+    const remedy = `Broker group ${brokerName} has kept a backlog for ${Math.floor(ageMs / HOUR_MS)} h, longer than its retention: ${backlogText(worst)}.${others}`;
     return { ...about(group), severity: 'warning', kind: 'backlogOld', title: 'Old backlog', remedy, forMs: ageMs };
   });
   return [

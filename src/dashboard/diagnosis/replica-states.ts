@@ -43,7 +43,7 @@ function stateOf(
 
   const diskFull = status?.belowReserve === true;
   const log = {
-    logBytes: status === null ? null : status.endPosition - status.startPosition,
+    logBytes: status === null ? null : (status.logBytes ?? status.endPosition - status.startPosition),
     logDiskBytes: status?.logDiskBytes ?? null,
   };
   const space = status?.disk;

@@ -45,6 +45,8 @@ const oldBacklog = map({
   oldJob: optional(map({ queueId: u16, offset: messageOffset })),
   /** Its workers cannot go on, because the disks have no room for their writes. */
   stopsWorkers: optional(bool),
+  /** The backlogs of its broker group are too large to be relocated, so finished messages stay on the disks, too. */
+  pinsLog: optional(bool),
 });
 /** A kept backlog that is older than the retention, or pins the disks. */
 export type OldBacklog = Value<typeof oldBacklog>;

@@ -47,6 +47,8 @@ export const raftStatusBody = map({
   disk: optional(map({ freeBytes: u53, totalBytes: u53 })),
   /** Size of its segment files. With compressed segments it is far below the length of the log. */
   logDiskBytes: optional(u53),
+  /** That length, without the unused tails of segments that were ended early. */
+  logBytes: optional(u53),
   /** Set while durable writes are slow: the time of the last slow one, and how long that has lasted. */
   slowDisk: optional(map({ writeMs: u53, forMs: u53 })),
   /** What the client port lacks although other machines reach it: logins, encryption. */

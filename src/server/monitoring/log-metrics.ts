@@ -78,7 +78,10 @@ function bindStorage(registry: MetricsRegistry, view: ServerView, sampled: Sampl
       if (view.recovered !== null) emit(read(view.recovered.log), 'local', 'disk');
     });
   };
-  storage('ledgermq_log_size_bytes', (log) => log.endPosition - log.start.position);
+  storage('ledgermq_log_size_bytes', ({ start, endPosition }) => {
+    const earlyEnds = view.stateMachine?.segments.earlyEnds;
+    return earlyEnds?.bytesBetween(start.position, endPosition) ?? endPosition - start.position;
+  });
   storage('rocketmq_storage_flush_behind_bytes', (log) => log.endPosition - log.durablePosition);
   storage('rocketmq_storage_dispatch_behind_bytes', (log) => {
     const { replica, stateMachine } = view;

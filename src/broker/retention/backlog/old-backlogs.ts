@@ -6,5 +6,7 @@ import type { BrokerContext } from '../../context.ts';
 export function reported({ observations, state }: BrokerContext, backlog: OldBacklog): OldBacklog {
   const isStuck = backlog.pinsDisk && observations.disksStopWorkers && !observations.isStepping;
   const hasWorkers = state.pop.queuesOf(backlog.group) !== undefined;
-  return isStuck && hasWorkers && !isDlqTopic(backlog.topic) ? { ...backlog, stopsWorkers: true } : backlog;
+  const stopsWorkers = isStuck && hasWorkers && !isDlqTopic(backlog.topic);
+  const pinsLog = observations.retentionWait?.reason === 'backlog';
+  return { ...backlog, ...(stopsWorkers && { stopsWorkers }), ...(pinsLog && { pinsLog }) };
 }

@@ -39,7 +39,8 @@ describe('retention', () => {
       timeMs: number,
       ageMs: number,
       bytes: number,
-    ) => placeBeyond({ startPosition, places, endPosition, timeMs }, ageMs, bytes);
+    ) =>
+      placeBeyond({ startPosition, places, endPosition, timeMs, bytesBetween: (from, to) => to - from }, ageMs, bytes);
     expect(trimPosition(0, starts, 350, 100, 0, 0)).toBeNull();
     expect(trimPosition(0, starts, 350, 61, 50, 0)).toBe(100);
     expect(trimPosition(0, starts, 350, 1_000, 50, 0)).toBe(300);

@@ -128,7 +128,10 @@ test('the second copy of dead letters is planned with the size of their reasons'
     limits: {},
   } as unknown as BrokerContext;
   const costs = new CopyCosts(context, new WaitingReferences(context, new Reader(context)));
-  const [{ reaches }] = await Promise.all([costs.survey(new Map([[queue, 0]]), state.endPosition), disks.settle()]);
+  const [{ reaches }] = await Promise.all([
+    costs.survey(new Map([[queue, 0]]), state.endPosition, { erases: false, unpaidBytes: 0 }),
+    disks.settle(),
+  ]);
   expect([queue.minOffset, queue.logMinOffset]).toEqual([0, letters]);
   expect(reaches.at(-1)?.copyBytes).toBeGreaterThan((queue.retained?.bytes ?? 0) + letters * reasonBytes);
 });

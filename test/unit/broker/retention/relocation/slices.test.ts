@@ -236,64 +236,64 @@ describe('dead letters', () => {
 });
 
 describe.each([
-  { what: 'are due in 100 days: cancelled ones are deleted', days: 100, otherSegments: 0, areDeleted: true },
-  { what: 'are on short disks: cancelled ones are deleted', days: 30, otherSegments: 172, areDeleted: true },
-  { what: 'are due in 30 days: a cancellation can be repeated', days: 30, otherSegments: 0, areDeleted: false },
-])('delayed jobs that $what', ({ days, otherSegments, areDeleted }) => {
-  test.each(seedsOr(seedsFrom(1, 8)))('seed %i: the others run once, with their keys', async (seed) => {
-    const prng = new Prng(seed);
-    const jobs = new Jobs();
-    jobs.foreign.fill(otherSegments);
-    const cancellations = new Map<number, number>();
-    const cancelSome = (share: number): void => {
-      for (const job of range(0, jobs.sent).filter((each) => !cancellations.has(each) && prng.chance(share)))
-        cancellations.set(job, jobs.broker.request(jobs.session, Op.delayCancel, { id: idOf(job), topic: 'jobs' }));
-    };
-    const byTime = { flag: BatchFlag.delayMs, delay: days * DAY };
-    const deferral = days === 30 ? prng.pick([byTime, { flag: BatchFlag.delayLevel, delay: 1 }]) : byTime;
-    jobs.run({ type: 'delayLevelsSet', delaysMs: [30 * DAY] });
-    jobs.place('g', 0);
-    for (let round = 0; round < 4; round++) {
-      for (let batches = prng.between(1, 3); batches > 0; batches--) jobs.addDelayed(prng.between(1, 12), deferral);
-      cancelSome(prng.pick([0.1, 0.5]));
-      await jobs.settle();
-      jobs.fill(3);
-      jobs.beginCheck(4);
-      let turnsLeft = prng.between(0, 6);
-      // A recount meets the trim and further cancellations.
-      if (prng.chance(0.5)) jobs.state.timers.restartSendTally();
-      jobs.broker.request(jobs.session, Op.delayCount, { topic: 'jobs' });
-      await jobs.settle(() => void (turnsLeft-- === 0 && cancelSome(0.2)));
-      expect(await jobs.ask(Op.delayCount, { topic: 'jobs' })).toEqual({
-        messages: jobs.sent - cancellations.size,
-        isComplete: true,
-      });
-    }
-    await jobs.trim();
-    expect([...cancellations.values()].map((request) => jobs.session.answers.get(request))).toEqual(
-      [...cancellations].map(() => ({})),
-    );
-    expect(jobs.state.timers.cancelled.messages).toBe(areDeleted ? 0 : cancellations.size);
-    const copiedBefore = jobs.broker.broker.gauges.relocatedBytes;
-    await jobs.trim();
-    const copiedBytes = jobs.broker.broker.gauges.relocatedBytes - copiedBefore;
-    expect(copiedBytes).toBeGreaterThan(0);
-    if (areDeleted) expect(copiedBytes).toBeLessThan((jobs.sent - cancellations.size) * COPY_BYTES);
-    for (const job of areDeleted ? [] : cancellations.keys()) {
-      expect(await jobs.ask(Op.delayCancel, { id: idOf(job), topic: 'jobs' })).toEqual({});
-    }
+  { what: 'are due in 100 days', days: 100, otherSegments: 0 },
+  { what: 'are on short disks', days: 30, otherSegments: 172 },
+  { what: 'are due in 30 days', days: 30, otherSegments: 0 },
+])('delayed jobs that $what', ({ days, otherSegments }) => {
+  test.each(seedsOr(seedsFrom(1, 8)))(
+    'seed %i: cancelled ones are deleted, and the others run once, with their keys',
+    async (seed) => {
+      const prng = new Prng(seed);
+      const jobs = new Jobs();
+      jobs.foreign.fill(otherSegments);
+      const cancellations = new Map<number, number>();
+      const cancelSome = (share: number): void => {
+        for (const job of range(0, jobs.sent).filter((each) => !cancellations.has(each) && prng.chance(share)))
+          cancellations.set(job, jobs.broker.request(jobs.session, Op.delayCancel, { id: idOf(job), topic: 'jobs' }));
+      };
+      const byTime = { flag: BatchFlag.delayMs, delay: days * DAY };
+      const deferral = days === 30 ? prng.pick([byTime, { flag: BatchFlag.delayLevel, delay: 1 }]) : byTime;
+      jobs.run({ type: 'delayLevelsSet', delaysMs: [30 * DAY] });
+      jobs.place('g', 0);
+      for (let round = 0; round < 4; round++) {
+        for (let batches = prng.between(1, 3); batches > 0; batches--) jobs.addDelayed(prng.between(1, 12), deferral);
+        cancelSome(prng.pick([0.1, 0.5]));
+        await jobs.settle();
+        jobs.fill(3);
+        jobs.beginCheck(4);
+        let turnsLeft = prng.between(0, 6);
+        // A recount meets the trim and further cancellations.
+        if (prng.chance(0.5)) jobs.state.timers.restartSendTally();
+        jobs.broker.request(jobs.session, Op.delayCount, { topic: 'jobs' });
+        await jobs.settle(() => void (turnsLeft-- === 0 && cancelSome(0.2)));
+        expect(await jobs.ask(Op.delayCount, { topic: 'jobs' })).toEqual({
+          messages: jobs.sent - cancellations.size,
+          isComplete: true,
+        });
+      }
+      await jobs.trim();
+      expect([...cancellations.values()].map((request) => jobs.session.answers.get(request))).toEqual(
+        [...cancellations].map(() => ({})),
+      );
+      expect(jobs.state.timers.cancelled.messages).toBe(0);
+      const copiedBefore = jobs.broker.broker.gauges.relocatedBytes;
+      await jobs.trim();
+      const copiedBytes = jobs.broker.broker.gauges.relocatedBytes - copiedBefore;
+      expect(copiedBytes).toBeGreaterThan(0);
+      expect(copiedBytes).toBeLessThan((jobs.sent - cancellations.size) * COPY_BYTES);
 
-    await jobs.check(days + 1);
-    const waited = range(0, jobs.sent).filter((job) => !cancellations.has(job));
-    expect(await jobs.pullAll()).toEqual(waited);
-    jobs.finish((offset) => offset % 2 === 0);
-    const holders = range(0, jobs.sent).filter((job) =>
-      jobs.state.jobKeys.find(1, Buffer.from(`${job}`), 'g', jobs.state.logTimeMs),
-    );
-    expect([holders, jobs.state.timers.referenceCounts.pack()]).toEqual([
-      waited.filter((_, offset) => offset % 2 === 1),
-      [],
-    ]);
-    jobs.expectSameElsewhere();
-  });
+      await jobs.check(days + 1);
+      const waited = range(0, jobs.sent).filter((job) => !cancellations.has(job));
+      expect(await jobs.pullAll()).toEqual(waited);
+      jobs.finish((offset) => offset % 2 === 0);
+      const holders = range(0, jobs.sent).filter((job) =>
+        jobs.state.jobKeys.find(1, Buffer.from(`${job}`), 'g', jobs.state.logTimeMs),
+      );
+      expect([holders, jobs.state.timers.referenceCounts.pack()]).toEqual([
+        waited.filter((_, offset) => offset % 2 === 1),
+        [],
+      ]);
+      jobs.expectSameElsewhere();
+    },
+  );
 });
