@@ -1,9 +1,17 @@
 import { UnitBatch } from '../../log/indexes/consume-queue-types.ts';
 import type { BrokerContext } from '../context.ts';
+import { heldWaitsMs } from '../moves/held-timers.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { ProposalLoop, type ProposalSource, proposableLogTimeMs } from '../proposals/proposal-loop.ts';
 import type { DeliveryReference } from '../references/state/delivery.ts';
-import { releasedBy, type WaitingReferences, type WaitingUnit, withoutCancelled } from './waiting-references.ts';
+import type { PlainCommand } from '../state/commands.ts';
+import {
+  postponedOf,
+  releasedBy,
+  type WaitingReferences,
+  type WaitingUnit,
+  withoutCancelled,
+} from './waiting-references.ts';
 
 /** Maximum number of references in one entry: 64 KiB. */
 const REFERENCES_PER_ENTRY = 1_024;
@@ -12,6 +20,12 @@ const REFERENCES_PER_ENTRY = 1_024;
  * due at once.
  */
 const REFERENCES_WITHOUT_TURN = 16;
+
+/** What the leader has found out about the holds of topics, when it had applied the entry `asOf`. */
+interface Held {
+  readonly asOf: number;
+  readonly waitsMs: readonly number[];
+}
 
 /** Delivers the messages of one level's queue, at the leader. Continues from the replicated offset. */
 export class LevelDelivery implements ProposalSource {
@@ -60,13 +74,19 @@ export class LevelDelivery implements ProposalSource {
     if (units.length === 0) return false;
     const references = this.#references.of(units);
     const ready = Array.isArray(references) ? references : await references;
+    const held = this.#context.state.keyMoves.holds.size > 0 ? await this.#heldOf(ready) : null;
     // The reads of several levels can end in the same turn.
     if (isLarge && (typeof found !== 'number' || ready !== references)) await this.#context.scheduler.pause('request');
-    if (this.#continuesAt(from)) this.#propose(from, read, units, ready);
+    if (this.#continuesAt(from)) this.#propose(from, read, units, ready, held);
     return true;
   }
 
   restart(): void {}
+
+  async #heldOf(references: readonly DeliveryReference[]): Promise<Held> {
+    const asOf = this.#context.state.appliedIndex;
+    return { asOf, waitsMs: await heldWaitsMs(this.#context, this.#references, references) };
+  }
 
   /** During a wait, earlier entries may have failed, or the leadership may have ended and come back. */
   #continuesAt(from: number): boolean {
@@ -98,9 +118,16 @@ export class LevelDelivery implements ProposalSource {
     return due;
   }
 
-  #propose(from: number, read: UnitBatch, found: readonly WaitingUnit[], all: readonly DeliveryReference[]): void {
+  #propose(
+    from: number,
+    read: UnitBatch,
+    found: readonly WaitingUnit[],
+    all: readonly DeliveryReference[],
+    held: Held | null,
+  ): void {
     const { state, metrics, replica } = this.#context;
-    const { units: taken, references, cancelled } = withoutCancelled(found, all, state.timers.cancelled);
+    const postponed = postponedOf(all, held?.waitsMs ?? []);
+    const { units: taken, references, cancelled } = withoutCancelled(found, all, state.timers.cancelled, postponed);
     const units = found.slice(0, taken);
     const last = taken - 1;
     const delayMs = state.timers.levels.waitMs(this.#level);
@@ -110,12 +137,21 @@ export class LevelDelivery implements ProposalSource {
     const { position } = units[last] as WaitingUnit;
     const released = releasedBy(units, all, (at) => state.relocated.baseOf(at));
     this.#proposedTo = to;
-    this.loop.propose(
-      { type: 'delayLevelDue', level: this.#level, from, to, position, dueMs, cancelled, released },
-      references,
-      (error) => {
-        if (error === null) metrics.delayedDelivered(to - from, replica.logTimeMs() - firstDueMs);
-      },
-    );
+
+    const range = { level: this.#level, from, to, position, dueMs, cancelled, released };
+    const command: PlainCommand =
+      held === null
+        ? { type: 'delayLevelDue', ...range }
+        : {
+            type: 'delayLevelPostpone',
+            ...range,
+            asOf: held.asOf,
+            waitsMs: references.map((each) => postponed.get(each) ?? 0),
+          };
+    this.loop.propose(command, references, (error) => {
+      if (error !== null) return;
+      const waiting = references.reduce((sum, each) => sum + (postponed.has(each) ? each.count : 0), 0);
+      metrics.delayedDelivered(to - from - waiting, replica.logTimeMs() - firstDueMs);
+    });
   }
 }

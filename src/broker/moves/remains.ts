@@ -11,6 +11,8 @@ import { queueKey, type TopicState } from '../topics/state/topics.ts';
 
 /** A running command delivers a parcel within this time, also across an election. */
 const IN_TRANSIT_MS = 10_000;
+/** A drain switches all its job queues before it asks for the first parcel. */
+const IDLE_HOLD_MS = 60_000;
 
 export const isClosedIn = ({ placement }: TopicState, brokerName: string): boolean =>
   placement.some((place) => place.brokerName === brokerName && place.perm === Perm.read);
@@ -35,43 +37,62 @@ export function isVacated(state: BrokerStateMachine, topic: TopicState, nowMs: n
   );
 }
 
-export function strandedParcels(
-  { moves, topics }: BrokerStateMachine,
-  logTimeMs: number,
-): NonNullable<Diagnosis['stranded']> {
-  return [...moves.parcels].flatMap(([topicId, { to, jobs, packedMs }]) => {
-    const forMs = logTimeMs - packedMs;
-    return forMs < IN_TRANSIT_MS
-      ? []
-      : [{ topic: (topics.withId(topicId) as TopicState).name, to, jobs: jobs.length, forMs }];
-  });
+type Stranded = NonNullable<Diagnosis['stranded']>[number];
+
+/** The topics whose delayed messages wait for a command that has died: in a parcel, or under a hold. */
+export function strandedMoves(state: BrokerStateMachine, logTimeMs: number): Stranded[] {
+  const { keyMoves, moves, timers, topics } = state;
+  const rowOf = (topicId: number, jobs: number, forMs: number): Stranded => {
+    const topic = topics.withId(topicId) as TopicState;
+    const to = moves.parcels.get(topicId)?.to ?? openPlaces(topic.placement)[0]?.brokerName ?? state.brokerName;
+    return { topic: topic.name, to, jobs, forMs, resume: resumeCommand(state, topic) };
+  };
+
+  const stranded: Stranded[] = [];
+  for (const [topicId, { jobs, packedMs }] of moves.parcels) {
+    if (logTimeMs - packedMs >= IN_TRANSIT_MS) stranded.push(rowOf(topicId, jobs.length, logTimeMs - packedMs));
+  }
+  for (const [topicId, { sinceMs, walkedMs = sinceMs }] of keyMoves.holds) {
+    const jobs = Math.max(0, timers.sends.byTopicId.get(topicId) ?? 0);
+    const mayHaveJobs = jobs > 0 || !timers.sends.isComplete;
+    const isIdle = logTimeMs - walkedMs >= IDLE_HOLD_MS && !moves.parcels.has(topicId);
+    if (mayHaveJobs && isIdle) stranded.push({ ...rowOf(topicId, jobs, logTimeMs - walkedMs), isHeld: true });
+  }
+  return stranded;
 }
 
-export const resumeText = (topic: string, to: string): string =>
-  `if its move was interrupted, repeat that command, or run \`ledgermq topic move ${topic} --to ${to}\``;
+/** `topic move` would take a spread topic out of its other broker groups, so it is only for a queue that has moved. */
+function resumeCommand(state: BrokerStateMachine, topic: TopicState): string {
+  const [home, ...others] = laterHomes(state, topic);
+  if (home === undefined || others.length > 0) return `ledgermq topic update ${topic.name}`;
+  return `ledgermq topic move ${topic.name} --to ${home}`;
+}
+
+export const resumeText = (state: BrokerStateMachine, topic: TopicState): string =>
+  `if its move was interrupted, repeat that command, or run \`${resumeCommand(state, topic)}\``;
 
 /**
  * A job in a parcel may be in no other broker group yet, so it must not pass for absent.
  * @throws LedgerError BUSY, which clients retry
  */
-export function checkNotInParcel({ moves }: BrokerStateMachine, topic: TopicState, id: MessageId): void {
-  const parcel = moves.parcels.get(topic.id);
+export function checkNotInParcel(state: BrokerStateMachine, topic: TopicState, id: MessageId): void {
+  const parcel = state.moves.parcels.get(topic.id);
   if (parcel === undefined) return;
   const wanted = formatMessageId(id);
   if (parcel.jobs.some(([msgId]) => msgId === wanted))
     throw new LedgerError(
       'BUSY',
-      `job ${wanted} is on its way to broker group ${parcel.to}; ${resumeText(topic.name, parcel.to)}`,
+      `job ${wanted} is on its way to broker group ${parcel.to}; ${resumeText(state, topic)}`,
     );
 }
 
 /** Like checkNotInParcel(), for a request about all delayed jobs. */
-export function checkNoParcel({ moves }: BrokerStateMachine, { id, name }: TopicState): void {
-  const to = moves.parcels.get(id)?.to;
+export function checkNoParcel(state: BrokerStateMachine, topic: TopicState): void {
+  const to = state.moves.parcels.get(topic.id)?.to;
   if (to !== undefined)
     throw new LedgerError(
       'BUSY',
-      `delayed jobs of ${name} are on their way to broker group ${to}; ${resumeText(name, to)}`,
+      `delayed jobs of ${topic.name} are on their way to broker group ${to}; ${resumeText(state, topic)}`,
     );
 }
 

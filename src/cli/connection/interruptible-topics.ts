@@ -11,7 +11,7 @@ const finishesParcel = (op: RequestOp, body: object): boolean =>
   op === Op.moveJobsIn || (op === Op.moveJobsOut && !('pack' in body));
 
 /**
- * Runs a change that moves job queues. After Ctrl-C it only finishes the parcel in hand, whose jobs have no timers
+ * Runs a change that moves job queues or delayed messages. After Ctrl-C it only finishes the parcel in hand, whose jobs have no timers
  * (docs/internals/decisions/0045).
  */
 export function changeInterruptibly<T>(
@@ -37,7 +37,7 @@ export function changeInterruptibly<T>(
     }
     throw new CommandError(
       Exit.failed,
-      'interrupted: repeat the command. Until then, schedules that have not moved do not run',
+      'interrupted: repeat the command. Until then, schedules and delayed messages that have not moved may not run',
     );
   });
 }

@@ -1,9 +1,9 @@
 import { counted } from '../../base/counted.ts';
-import type { Carried, CarryListener } from '../../client/admin/topics/queue-carrier.ts';
+import type { Carried, CarryListener } from '../../client/admin/topics/parcel-carrier.ts';
 import type { Context } from '../context.ts';
 import { note, Progress } from './output.ts';
 
-/** Shows what follows job queues to their new broker groups, and what stays behind. */
+/** Shows what follows job queues and keys to their new places, and what stays behind. */
 export class CarryReport {
   readonly done: Carried[] = [];
   readonly #context: Context;
@@ -17,7 +17,7 @@ export class CarryReport {
   }
 
   readonly listener: CarryListener = (carried) => {
-    const { topic, from, to, delayedJobs, keys, delayedLeft, obstacle, isDone } = carried;
+    const { topic, from, to, delayedJobs, keys, delayedLeft, obstacle, resume, isDone } = carried;
     if (!isDone) {
       const further = keys > 0 ? ` and ${counted(keys, 'further key')}` : '';
       if (delayedJobs + keys > 0)
@@ -35,11 +35,10 @@ export class CarryReport {
       return;
     }
 
-    const again = `\`ledgermq topic move ${topic} --to ${to}\``;
     if (obstacle !== null)
       note(
         this.#context,
-        `warning: delayed jobs and keys of ${topic} stay in ${from} until you run ${again}: ${obstacle.detail}`,
+        `warning: delayed jobs and keys of ${topic} stay in ${from} until you run \`${resume}\`, and those with an ordering key do not run meanwhile: ${obstacle.detail}`,
       );
     else if (delayedLeft > 0)
       note(this.#context, `${counted(delayedLeft, 'delayed job')} of ${topic} will stay in ${from}, and run there`);

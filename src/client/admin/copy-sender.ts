@@ -23,6 +23,11 @@ export interface Copy {
   readonly deliverAtMs?: number | undefined;
 }
 
+/** With `routeVersion`, a broker refuses the copy once the keys of that route move. */
+export interface CopyTarget extends MessageQueue {
+  readonly routeVersion?: number;
+}
+
 interface Sequence {
   epoch: number;
   next: number;
@@ -57,7 +62,7 @@ export class CopySender {
    * @returns the results of those that were stored or dropped, at least one
    * @throws LedgerError that refuses the first copy
    */
-  async send(op: SendOp, queue: MessageQueue, copies: readonly Copy[]): Promise<SendResult[]> {
+  async send(op: SendOp, queue: CopyTarget, copies: readonly Copy[]): Promise<SendResult[]> {
     const key = `${queue.topic}/${queue.brokerName}/${queue.queueId}`;
     const sequence = this.#sequences.get(key) ?? { epoch: 0, next: 0 };
     this.#sequences.set(key, sequence);
@@ -76,12 +81,12 @@ export class CopySender {
 
   async #send(
     op: SendOp,
-    { topic, brokerName, queueId }: MessageQueue,
+    { topic, brokerName, queueId, routeVersion }: CopyTarget,
     copies: readonly Copy[],
     sequence: Sequence,
   ): Promise<SendResult[]> {
     const batches = this.#encode(copies, sequence);
-    const parts = batches.map(({ length }) => ({ topic, queueId, sizeBytes: length }));
+    const parts = batches.map(({ length }) => ({ topic, queueId, sizeBytes: length, routeVersion }));
     const request = { oneWay: false, replication: ReplicationMode.quorum, parts };
     const sent = Buffer.concat(batches);
     const { clock } = this.#core.io;

@@ -12,8 +12,9 @@ import { asGiven, flag, refused, text } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import { bytesOf, checkFields, propertyList, withoutObject } from '../producing/message-checks.ts';
 import type { JsonMessage } from '../types.ts';
-import { COPY_TIMEOUT_MS, type CopySender } from './copy-sender.ts';
+import { COPY_TIMEOUT_MS, type CopySender, type CopyTarget } from './copy-sender.ts';
 import type { DeadLetter } from './dead-letter.ts';
+import { keyQueueOf, whileKeysMove } from './dead-letter-queue.ts';
 
 const NAMED_QUEUE_REFUSALS: ReadonlySet<string> = new Set(['QUEUES_CLOSED', 'QUEUE_NOT_FOUND']);
 
@@ -90,7 +91,7 @@ export class Replayer {
     const onlyGroup = isForOwnGroup ? this.#group : null;
     const message = replayMessage(letter, topic, changes, onlyGroup);
     checkTarget(topic);
-    const stored = await this.#send(letter, topic, message);
+    const stored = (await this.#sendToKey(letter, topic, message)) ?? (await this.#send(letter, topic, message));
     const { brokerName, offset } = letter;
     const { body } = await this.#core.askLeader(
       brokerName,
@@ -106,10 +107,23 @@ export class Replayer {
     return stored;
   }
 
-  /**
-   * Sends to the original queue if it is writable, so that the message stays with the others of its ordering key;
-   * otherwise to another queue, of the same priority.
-   */
+  /** @returns null if no ordering key decides about the queue */
+  async #sendToKey(letter: DeadLetter, topic: string, message: ReplayMessage): Promise<ReplayedLetter | null> {
+    if (topic !== letter.origin.topic) return null;
+
+    return whileKeysMove(this.#core, async () => {
+      const queue = await keyQueueOf(this.#core, letter);
+      return queue === null ? null : this.#store(letter, queue, message);
+    });
+  }
+
+  async #store({ msgId }: DeadLetter, target: CopyTarget, message: ReplayMessage): Promise<ReplayedLetter> {
+    const { topic, brokerName, queueId } = target;
+    const [result] = await this.#copies.send(Op.send, target, [{ msgId, message }]);
+    return { msgId, topic, brokerName, queueId, offset: (result as SendResult).baseOffset };
+  }
+
+  /** Sends to the original queue if it is writable; otherwise to another queue, of the same priority. */
   async #send(letter: DeadLetter, topic: string, message: ReplayMessage): Promise<ReplayedLetter> {
     const { placement, perm, priorities } = (await this.#core.router.find(topic, COPY_TIMEOUT_MS)).route;
     const priority = topic === letter.origin.topic ? letter.origin.queueId : (letter.message.priority ?? 0);
@@ -126,9 +140,7 @@ export class Replayer {
     for (let i = 0; i < queues.length; i++) {
       const queue = queues[(Math.max(first, 0) + i) % queues.length] as MessageQueue;
       try {
-        const { msgId } = letter;
-        const [result] = await this.#copies.send(Op.send, queue, [{ msgId, message }]);
-        return { msgId, ...queue, offset: (result as SendResult).baseOffset };
+        return await this.#store(letter, queue, message);
       } catch (error) {
         if (!(error instanceof LedgerError) || !NAMED_QUEUE_REFUSALS.has(error.code)) throw error;
         failure = error;
@@ -204,9 +216,9 @@ export function replayMessage(
   return replayed;
 }
 
-/** In its own topic, a job still has its outcome, and waits again for the jobs before it. */
+/** In its own topic, a job still has its outcome and its chosen queue, and waits again for the jobs before it. */
 function noteProperties(message: DeadLetter['message']): PropertyList {
-  return [Property.keepResult, Property.stateOnly, Property.after].flatMap((name): PropertyList => {
+  return [Property.keepResult, Property.stateOnly, Property.after, Property.ownQueue].flatMap((name): PropertyList => {
     const value = message.property(name);
     return value === undefined ? [] : [[name, value]];
   });

@@ -1,11 +1,12 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import { openPlaces } from '../../protocol/open-places.ts';
 import type { TopicRoute } from '../../protocol/operations/routes.ts';
+import { Property, type PropertyList } from '../../protocol/properties.ts';
 import { tagHash } from '../../protocol/tag-hash.ts';
 import { inFreshScopes } from '../async-context.ts';
 import type { MessageQueue } from '../message-queue.ts';
 import { refused } from '../options/field.ts';
-import type { MessageQueueSelector } from '../types.ts';
+import type { Message, MessageQueueSelector } from '../types.ts';
 
 /**
  * The writable queues of a topic in all groups, sorted by brokerName, then queueId, so that all clients have the same
@@ -32,9 +33,19 @@ export function queuesOf(route: TopicRoute): MessageQueue[] {
  */
 export const selectByOrderingKeyHash: MessageQueueSelector = (queues, { orderingKey }, arg) => {
   if (orderingKey === undefined && arg === undefined) return undefined;
-  const hash = tagHash(orderingKey ?? keyOf(arg)) | 0;
-  return queues[Math.abs(hash % queues.length)];
+  return queueOfKeyHash(queues, tagHash(orderingKey ?? keyOf(arg)));
 };
+
+/** @param hash tagHash() of an ordering key */
+export const queueOfKeyHash = (queues: readonly MessageQueue[], hash: number): MessageQueue | undefined =>
+  queues[Math.abs((hash | 0) % queues.length)];
+
+/** Marks a message whose key has not chosen its queue, so that it does not follow that key when the topic changes. */
+export function withOwnQueue(reserved: PropertyList, message: Message, selector: MessageQueueSelector): PropertyList {
+  const hasKey = message.orderingKey !== undefined || message.dedupKey !== undefined;
+  const isChosen = Boolean(message.queue) || selector !== selectByOrderingKeyHash;
+  return hasKey && isChosen ? [...reserved, [Property.ownQueue, '1']] : reserved;
+}
 
 /** A send may wait for its route or for room, so the application's selector cannot have the context of the sender. */
 export function selectorOf(given: MessageQueueSelector | undefined): MessageQueueSelector {

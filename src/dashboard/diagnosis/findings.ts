@@ -59,8 +59,10 @@ export function topicFindings({ transactions, throttled, stranded }: ClusterDiag
     const remedy = `Producers of ${topic} had to wait ${counted(refused, 'time')}: ${cause}.`;
     return { ...about('topic', topic), kind: 'quotaThrottles', title: 'Throttled by a quota', remedy, forMs };
   });
-  const interrupted = stranded.map(({ topic, to, jobs, forMs }): Finding => {
-    const remedy = `${counted(jobs, 'delayed job')} cannot run until you repeat the drain or \`ledgermq topic move ${topic} --to ${to}\`.`;
+  const interrupted = stranded.map(({ topic, to, jobs, forMs, resume, isHeld }): Finding => {
+    const what = isHeld ? 'Delayed messages whose keys have moved' : counted(jobs, 'delayed job');
+    const command = resume ?? `ledgermq topic move ${topic} --to ${to}`;
+    const remedy = `${what} cannot run until you repeat the drain or \`${command}\`.`;
     return {
       ...about('topic', topic),
       severity: 'bad',

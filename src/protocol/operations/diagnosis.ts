@@ -95,6 +95,17 @@ export type OutOfRoom = Value<typeof outOfRoom>;
 const unfair = map({ group: name, topic: name, forMs: optional(u53) });
 export type Unfair = Value<typeof unfair>;
 
+const strandedMove = map({
+  topic: name,
+  to: name,
+  jobs: u32,
+  forMs: u53,
+  /** The command that continues the move. Brokers of 0.7.0 name none. */
+  resume: optional(text),
+  /** `jobs` counts all delayed ones of the topic, but only those whose keys have moved are held back. */
+  isHeld: optional(bool),
+});
+
 const diagnosis = map({
   /** Of the last minutes. */
   refusals: optional(list(refused, MAX_DIAGNOSED)),
@@ -116,7 +127,7 @@ const diagnosis = map({
   outOfRoom: optional(list(outOfRoom, MAX_DIAGNOSED)),
   unfair: optional(list(unfair, MAX_DIAGNOSED)),
   /** Delayed jobs that an interrupted move has left without timers. */
-  stranded: optional(list(map({ topic: name, to: name, jobs: u32, forMs: u53 }), MAX_DIAGNOSED)),
+  stranded: optional(list(strandedMove, MAX_DIAGNOSED)),
   /** Broker groups that run although they were given up. */
   returned: optional(list(name, MAX_DIAGNOSED)),
   /** Dead letters that have outlasted their consumer groups, which no list has any more. */

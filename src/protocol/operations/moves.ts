@@ -1,9 +1,9 @@
 /**
- * The steps by which a job queue moves to another broker group (docs/internals/decisions/0045). All need feature level
- * 12, and are safe to repeat.
+ * The steps by which a job queue moves to another broker group, and delayed messages follow their keys
+ * (docs/internals/decisions/0045). All are safe to repeat.
  */
 import { onTopic } from '../access/actions.ts';
-import { bool, list, map, optional, textUpTo, u16, u32, u53, type Value } from '../schema.ts';
+import { bool, list, map, oneOf, optional, textUpTo, u16, u32, u53, type Value } from '../schema.ts';
 import { empty } from './connection.ts';
 import { name, operation } from './operation.ts';
 
@@ -24,7 +24,46 @@ export const moveStatus = operation(240, {
     hasParcel: bool,
     /** It would take a parcel whose jobs are due in more than 40 days. */
     takesLongDelays: optional(bool),
+    /** From feature level 14 on, while the topic has a hold here or is closed. */
+    delayed: optional(
+      map({
+        /** false only if it is certain that none waits here. */
+        mayExist: bool,
+        /** The broker groups that take the topic's sends, as this one knows them. */
+        openGroups: list(name),
+        /** Names the hold for `moveSettle`. */
+        hold: optional(u53),
+      }),
+    ),
   }),
+});
+
+/**
+ * If the record after `version` moves the topic's keys, the broker group holds back the delayed messages that are then
+ * in the wrong queue, until `moveSettle`. It also needs Pub and Sub if the topic has delayed messages.
+ */
+export const moveArm = operation(246, {
+  needs: { topic: 'Update' },
+  answeredBy: 'currentLeader',
+  /** Without `version`, it only checks the feature level and the permissions. */
+  request: map({ topic: name, version: optional(u53) }),
+  response: empty,
+});
+
+/** Ends a hold after a walk over all timers. It has no effect if the hold was renewed since `moveStatus` named it. */
+export const moveSettle = operation(247, {
+  needs: { topic: 'Update' },
+  answeredBy: 'currentLeader',
+  request: map({ topic: name, hold: u53 }),
+  response: empty,
+});
+
+/** Where the later messages of an ordering key go, which has placed an earlier one in this queue. */
+export const moveKeyQueue = operation(248, {
+  needs: { topic: 'Pub' },
+  answeredBy: 'currentLeader',
+  request: map({ topic: name, queueId: u16, keyHash: u32 }),
+  response: map({ brokerName: name, queueId: u16, routeVersion: u53 }),
 });
 
 /** From now on, the broker group asks the topic's closed groups about keys and jobs, until they have none. */
@@ -33,7 +72,7 @@ export const moveExpect = operation(241, {
   answeredBy: 'currentLeader',
   request: map({
     topic: name,
-    /** It does not wait for a silent group, and does not ask about the keys of jobs with `keepResult`. */
+    /** Always false. Only brokers of 0.7.0 read it. */
     isLenient: bool,
     /** Adds only this group to those that it asks. */
     from: optional(name),
@@ -51,12 +90,22 @@ export type TimerCursor = Value<typeof timerCursor>;
 /** The frame's data has a batch for each job. */
 const parcelFields = { number: u53, jobs: list(map({ queueId: u16, sizeBytes: u32 }), MAX_PARCEL_JOBS) };
 
-const jobsOutRequest = map({
-  topic: name,
-  stored: u53,
-  /** `above` and `takesLongDelays`: the `lastParcel` of `to`, and that field of its status. */
-  pack: optional(map({ to: name, above: u53, cursor: timerCursor, takesLongDelays: optional(bool) })),
+const packRequest = map({
+  to: name,
+  /** The `lastParcel` of `to`. */
+  above: u53,
+  cursor: timerCursor,
+  /** From the status of `to`. */
+  takesLongDelays: optional(bool),
+  /**
+   * `keys`: the messages whose keys have moved to `to`. `removal`: all but those whose keys are in a third broker
+   * group. Missing: all, because the job queue has moved.
+   */
+  purpose: optional(oneOf('keys', 'removal')),
 });
+export type PackRequest = Value<typeof packRequest>;
+
+const jobsOutRequest = map({ topic: name, stored: u53, pack: optional(packRequest) });
 
 /**
  * Forgets the parcel with the number `stored`. Answers with the unconfirmed parcel; if there is none, `pack` makes the

@@ -17,7 +17,7 @@ export const SETTLED_MS = SEAL_MS + 2_000;
 const REQUEST_MS = 2;
 const NAMES = new Map(Object.entries(Op).map(([name, op]) => [op, name]));
 /** These read the state before they change it. */
-const CARRYING: readonly RequestOp[] = [Op.moveExpect, Op.moveJobsOut, Op.moveKeysOut, Op.moveKeysIn];
+const CARRYING: readonly RequestOp[] = [Op.moveExpect, Op.moveJobsOut, Op.moveKeysOut, Op.moveKeysIn, Op.moveSettle];
 
 /** The work of a command of the program. It throws if the command would fail. */
 export type Command = (topics: TopicAdmin, groups: GroupPort) => Promise<void>;

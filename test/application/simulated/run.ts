@@ -11,7 +11,7 @@ import { FEATURES } from '../features.ts';
 import { QUEUES, type Queue, type QueueKind } from '../queues.ts';
 import type { Rewind } from '../streams/audits.ts';
 import { ACCOUNTING, READERS } from '../streams/readers.ts';
-import { streamWorkloads, untilRead } from '../streams/workloads.ts';
+import { streamReminders, streamWorkloads, untilRead } from '../streams/workloads.ts';
 import { workloadsOf } from '../workload.ts';
 import { Administrator } from './administrator.ts';
 import { assertTrimmed, logEnds, passDays, restartEverything, untilIdle } from './days.ts';
@@ -61,6 +61,8 @@ export interface RunOptions {
   readonly features?: readonly Feature[];
   /** The kinds of job queues. Each feature must have one of them. Default: all. */
   readonly kinds?: readonly QueueKind[];
+  /** The stream also gets delayed events. */
+  readonly hasStreamReminders?: boolean;
   /** Default: three replicas, and a standby. */
   readonly hardware?: Hardware;
   /** What happens between the start of the workers and the final checks. */
@@ -95,7 +97,12 @@ async function simulate(seed: number, options: RunOptions): Promise<string> {
       await administer((administrator) => administrator.define(queues));
       await firstStart(queues, (user) => production.clientOptions(io, user));
       const definitions = await administer((administrator) => administrator.definitions());
-      const scene = await begin(production, io, { features, queues }, log);
+      const scene = await begin(
+        production,
+        io,
+        { features, queues, hasStreamReminders: options.hasStreamReminders === true },
+        log,
+      );
 
       await story(scene);
 
@@ -116,7 +123,11 @@ async function simulate(seed: number, options: RunOptions): Promise<string> {
 async function begin(
   production: Production,
   io: Io,
-  { features, queues }: { readonly features: readonly Feature[]; readonly queues: readonly Queue[] },
+  {
+    features,
+    queues,
+    hasStreamReminders,
+  }: Required<Pick<RunOptions, 'features' | 'hasStreamReminders'>> & { readonly queues: readonly Queue[] },
   log: Scene['log'],
 ): Promise<Scene> {
   const workers = new Workers(production, features, queues);
@@ -128,6 +139,7 @@ async function begin(
   const workloads = [
     ...(await workloadsOf(application, features, random)),
     ...streamWorkloads(application, rewinds, random),
+    ...(hasStreamReminders ? [streamReminders(application, random.fork())] : []),
   ];
   return {
     production,

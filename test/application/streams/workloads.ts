@@ -20,6 +20,10 @@ import { waitingRetries } from './waiting-retries.ts';
 
 export const CUSTOMERS = Array.from({ length: 8 }, (_, at) => `customer-${at + 1}`);
 
+const REMINDER = 'reminder';
+/** Longer than a change of the stream, so that reminders wait before it, and become due during and after it. */
+const MAX_REMINDER_MS = 25_000;
+
 type Decision = 'commit' | 'rollback';
 
 /** @param rewinds grows during the run */
@@ -32,11 +36,11 @@ export const streamWorkloads = (application: Application, rewinds: readonly Rewi
 ];
 
 /** Enters an event into the account, with a copy for each reader. */
-function prepare(application: Application, key: string, failsOnce = false) {
+function prepare(application: Application, key: string, failsOnce = false, tag = '') {
   const { account, setup } = application;
   const body: OrderEvent = { id: application.unique(ORDERS), failsOnce };
   const copies = READERS.map(({ name }) =>
-    account.open({ id: body.id, queue: name, tag: '', key, addedMs: setup.nowMs() }),
+    account.open({ id: body.id, queue: name, tag, key, addedMs: setup.nowMs() }),
   );
   return { copies, message: { topic: ORDERS, orderingKey: key, body } };
 }
@@ -85,10 +89,28 @@ function events(application: Application, rewinds: readonly Rewind[], random: Pr
         // A broadcasting consumer has its offsets in its own memory.
         onlyUncommittedAreRepeated(copies, kind === 'broadcasting' ? [] : rewinds, batchWaitOf(kind));
 
-        if (kind === 'ordered' || kind === 'loop') keysKeepTheirOrder(copies);
-        if (kind === 'atomicBatches') keysKeepTheirOrder(copies.map(withoutFailedRuns));
+        const immediate = copies.filter(({ tag }) => tag !== REMINDER);
+        if (kind === 'ordered' || kind === 'loop') keysKeepTheirOrder(immediate);
+        if (kind === 'atomicBatches') keysKeepTheirOrder(immediate.map(withoutFailedRuns));
         if (kind === 'ordered' || kind === 'atomicBatches') fencingLosesNoWrite(copies);
       }
+    },
+  };
+}
+
+/** The audit of the other events judges these, too: they share the keys, and so the rows behind the fencing. */
+export function streamReminders(application: Application, random: Prng): Workload {
+  const producer = application.web.producer();
+  return {
+    promise: "a stream's reminder follows its key",
+    where: ORDERS,
+    pauseMs: 2_000,
+    async round() {
+      const delay = random.chance(0.3) ? { delayTimeLevel: 3 } : { delayMs: random.between(1, MAX_REMINDER_MS) };
+      await application.send(() => {
+        const { message } = prepare(application, random.pick(CUSTOMERS), false, REMINDER);
+        return producer.send({ ...message, ...delay });
+      });
     },
   };
 }

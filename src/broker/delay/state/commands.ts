@@ -1,6 +1,17 @@
 import { LevelOf } from '../../settings/state/feature-level.ts';
 import { command, field, flag, number } from '../../state/command.ts';
 
+const levelDueFields = {
+  level: number,
+  from: number,
+  to: number,
+  position: number,
+  dueMs: number,
+  /** Positions of the delivered batches that have cancelled messages. */
+  cancelled: field<readonly number[]>(),
+  released: field<readonly number[]>(),
+};
+
 const timersDueFields = {
   fromDueMs: number,
   fromPosition: number,
@@ -27,19 +38,12 @@ export const DELAY_COMMANDS = {
    * Delivers the messages [from, to) of a level, which are due; the references place them. `position` and `dueMs` are
    * those of the last unit. `released`: pairs [segment base, number of its uses that end].
    */
-  delayLevelDue: command(
-    21,
-    LevelOf.delays,
-    {
-      level: number,
-      from: number,
-      to: number,
-      position: number,
-      dueMs: number,
-      /** Positions of the delivered batches that have cancelled messages. */
-      cancelled: field<readonly number[]>(),
-      released: field<readonly number[]>(),
-    },
+  delayLevelDue: command(21, LevelOf.delays, levelDueFields, { work: 'due' }),
+  /** The same while a topic has a hold (../../moves/held-timers.ts), with `asOf` and `waitsMs` as below. */
+  delayLevelPostpone: command(
+    28,
+    LevelOf.keyMoves,
+    { ...levelDueFields, asOf: number, waitsMs: field<readonly number[]>() },
     { work: 'due' },
   ),
   /**

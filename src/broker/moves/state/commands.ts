@@ -32,3 +32,12 @@ export const MOVE_COMMANDS = {
     holders: field<readonly (readonly [msgId: string, holder: string])[]>(),
   }),
 };
+
+export const KEY_MOVE_COMMANDS = {
+  /** If the record after this version moves the topic's keys, it starts a hold. */
+  keyMoveArm: command(248, LevelOf.keyMoves, { topicId: number, version: number }),
+  /** Starts a hold, or renews it: a parcel has brought a message whose key has moved on. */
+  keyMoveHold: command(249, LevelOf.keyMoves, { topicId: number }),
+  /** Ends the hold, unless it was renewed after the entry `index`. */
+  keyMoveSettle: command(234, LevelOf.keyMoves, { topicId: number, index: number }),
+};

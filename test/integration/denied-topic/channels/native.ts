@@ -107,6 +107,7 @@ const READS = {
   transactionList: reads(cluster),
   producerHeartbeat: reads((t) => ({ ...cluster(t), group: PRODUCER_GROUP, waitForOutcome: true })),
   moveStatus: reads(topic),
+  moveKeyQueue: reads(topic),
   moveJobsOut: reads((t) => ({ ...topic(t), stored: 0, pack: undefined })),
 
   jobState: reads(job, (t) => ({ ...job(t), group: '' })),
@@ -217,6 +218,8 @@ const CHANGES = {
   scheduleRemove: changes(schedule),
 
   importRecord: changes(topic),
+  moveArm: changes(topic),
+  moveSettle: changes(topic),
   moveExpect: changes(topic),
   moveJobsIn: changes(topic),
   moveKeysOut: changes(topic),

@@ -1,5 +1,5 @@
 import { type GroupPort, groupsOf } from '../../../../src/client/admin/every-group.ts';
-import type { Carried } from '../../../../src/client/admin/topics/queue-carrier.ts';
+import type { Carried } from '../../../../src/client/admin/topics/parcel-carrier.ts';
 import { topicPortOf, topicsOf } from '../../../../src/client/admin/topics/topic-admin.ts';
 import { newestRecord } from '../../../../src/client/admin/topics/topic-plan.ts';
 import { openCore } from '../../../../src/client/open-core.ts';

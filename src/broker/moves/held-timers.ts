@@ -1,0 +1,63 @@
+import { LedgerError } from '../../protocol/errors.ts';
+import type { BrokerContext } from '../context.ts';
+import { BUCKET_MS } from '../delay/state/timer-wheel.ts';
+import type { WaitingReferences } from '../delay/waiting-references.ts';
+import type { DeliveryReference } from '../references/state/delivery.ts';
+import type { BrokerStateMachine } from '../state/state-machine.ts';
+import type { TopicState } from '../topics/state/topics.ts';
+import { KeyQueues } from './key-queues.ts';
+import { resumeText } from './remains.ts';
+import { batchesOf, type WaitingBatch } from './waiting-batch.ts';
+
+/**
+ * Bounds of the time until the next look at a held timer. Each look appends a reference to the log, so the time doubles.
+ * No message is late because of it: a parcel has the due time that was asked for. Lookups search only the next bucket
+ * for a postponed timer.
+ */
+const FIRST_LOOK_MS = 1_000;
+const LONGEST_LOOK_MS = BUCKET_MS;
+
+/** Whether the hold keeps a batch back. In its old queue, a message would run beside the later ones of its key. */
+export function isHeld(batch: WaitingBatch, queues: KeyQueues): boolean {
+  const hasMoved = (i: number): boolean => 'orderingKeyHash' in (batch.keyMove(queues, i)?.key ?? {});
+  return batch.indexes().some(hasMoved) && batch.open() !== null;
+}
+
+/**
+ * A sealed topic may get its hold before the entry that runs the job.
+ * @throws LedgerError BUSY, which clients retry
+ */
+export function checkMayRunEarly(state: BrokerStateMachine, topic: TopicState, batch: WaitingBatch): void {
+  if (state.seals.sealing.has(topic.id)) throw new LedgerError('BUSY', `the queues of ${topic.name} are changing`);
+
+  if (state.keyMoves.holds.has(topic.id) && isHeld(batch, new KeyQueues(state, topic))) {
+    throw new LedgerError('BUSY', `the job has not followed its key yet; ${resumeText(state, topic)}`);
+  }
+}
+
+/**
+ * @returns for each due timer, how much longer it must wait for its parcel; 0: it can be delivered
+ * @throws as WaitingReferences.entriesOf()
+ */
+export async function heldWaitsMs(
+  context: BrokerContext,
+  waiting: WaitingReferences,
+  references: readonly DeliveryReference[],
+): Promise<number[]> {
+  const { replica, state } = context;
+  const waitsMs = references.map(() => 0);
+  const timers = references.map((reference, at) => ({ reference, at }));
+  const sends = timers.filter(({ reference }) => reference.attempts === 0);
+
+  for (const [topicId, own] of Map.groupBy(sends, ({ reference }) => reference.topicId)) {
+    if (!state.keyMoves.holds.has(topicId)) continue;
+
+    const queues = new KeyQueues(state, state.topics.withId(topicId) as TopicState);
+    for await (const [{ at }, batch] of batchesOf(context, waiting, own)) {
+      if (!isHeld(batch, queues)) continue;
+      const overdueMs = Math.floor(replica.logTimeMs() - batch.askedDueMs);
+      waitsMs[at] = Math.min(Math.max(FIRST_LOOK_MS, overdueMs), LONGEST_LOOK_MS);
+    }
+  }
+  return waitsMs;
+}

@@ -1,0 +1,73 @@
+import type { MessageQueue } from '../../client/message-queue.ts';
+import { queueOfDedupKey } from '../../client/producing/dedup.ts';
+import { configuredQueues, queueOfKeyHash } from '../../client/producing/selector.ts';
+import { findMessageProperty } from '../../protocol/batch-keys.ts';
+import { Property } from '../../protocol/properties.ts';
+import { tagHash } from '../../protocol/tag-hash.ts';
+import { propertyOf } from '../jobs/trace.ts';
+import type { BrokerStateMachine } from '../state/state-machine.ts';
+import type { TopicState } from '../topics/state/topics.ts';
+import type { Layout } from './state/key-moves.ts';
+
+/** What chooses the queue of a message. A deduplication key without an ordering key chooses only the broker group. */
+export type PlacingKey = { readonly orderingKeyHash: number } | { readonly dedupKey: string };
+
+/** @returns undefined if message `i` has no key, or its sender has chosen the queue */
+export function placingKeyOf(batch: Uint8Array, i: number): PlacingKey | undefined {
+  if (findMessageProperty(batch, i, Property.ownQueue) !== null) return undefined;
+
+  const orderingKey = propertyOf(batch, i, Property.shardingKey);
+  if (orderingKey !== undefined) return { orderingKeyHash: tagHash(orderingKey) };
+
+  const dedupKey = propertyOf(batch, i, Property.dedupKey);
+  return dedupKey === undefined ? undefined : { dedupKey };
+}
+
+/** The queues that producers give the keys of a topic, now and before its changes. Use it for one step only. */
+export class KeyQueues {
+  readonly #brokerName: string;
+  readonly #hasPriorities: boolean;
+  readonly #present: readonly MessageQueue[];
+  readonly #former: readonly (readonly MessageQueue[])[];
+
+  constructor({ brokerName, keyMoves }: BrokerStateMachine, topic: TopicState) {
+    const queuesIn = (placement: Layout): MessageQueue[] =>
+      configuredQueues({ ...topic, placement, topic: topic.name, topicId: topic.incarnation });
+
+    this.#brokerName = brokerName;
+    this.#hasPriorities = topic.priorities > 0;
+    this.#present = queuesIn(topic.placement);
+    this.#former = keyMoves.formerLayouts(topic.id).map(queuesIn);
+  }
+
+  /**
+   * @param queueId of the message in this broker group
+   * @returns the queue of its key; undefined if that is this one, or if the topic takes no sends anywhere
+   */
+  otherQueue(key: PlacingKey, queueId: number): MessageQueue | undefined {
+    const queue = this.#queueIn(this.#present, key, queueId);
+    return this.#isHere(queue, queueId) ? undefined : queue;
+  }
+
+  /**
+   * Whether the default selector has ever given the key this queue. Clients of 0.7.0 do not mark the messages of other
+   * selectors, so this is all that tells them apart.
+   */
+  wasHere(key: PlacingKey, queueId: number): boolean {
+    return this.#former.some((queues) => this.#isHere(this.#queueIn(queues, key, queueId), queueId));
+  }
+
+  #isHere(queue: MessageQueue | undefined, queueId: number): boolean {
+    return queue?.brokerName === this.#brokerName && queue.queueId === queueId;
+  }
+
+  #queueIn(queues: readonly MessageQueue[], key: PlacingKey, queueId: number): MessageQueue | undefined {
+    if ('dedupKey' in key) {
+      const queue = queueOfDedupKey(queues, key.dedupKey);
+      return queue === null ? undefined : { ...queue, queueId };
+    }
+
+    // The queue of such a topic is the priority of its messages.
+    return this.#hasPriorities ? undefined : queueOfKeyHash(queues, key.orderingKeyHash);
+  }
+}
