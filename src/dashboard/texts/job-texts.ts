@@ -65,6 +65,7 @@ export function jobDetails(
     waitsFor !== undefined && `waits for ${waitText(waitsFor)}`,
     dueAtMs !== undefined && `${waitsFor === undefined ? 'due' : 'next look'} ${timeText(dueAtMs)}`,
     before !== undefined && (before === 0 ? 'next in its queue' : `${counted(before, noun)} before it`),
+    job.heldBy !== undefined && `held up by the undecided transaction ${job.heldBy}`,
     state === 'deadLetter' && letter === undefined && 'since deleted',
     letter !== undefined && letter.replays > 0 && counted(letter.replays, 'replay'),
   ];

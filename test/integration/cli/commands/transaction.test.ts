@@ -36,13 +36,12 @@ test('a held message is listed, salvaged and replayed, stops a growth, and follo
 
   const database = new DatabaseSync(':memory:');
   const store = new SqliteOutcomes(database);
-  const producer = broker.client.databaseProducer({ group: 'shop', store, deliveryTimeoutMs: 3_000 });
+  const producer = broker.client.databaseProducer({ group: 'shop', store });
   const message = (body: string) => ({ topic: 'orders', orderingKey: 'ann', body });
   const resumed = Promise.withResolvers<void>();
   const slow = producer.sendInOwnTransaction(async (prepare) => {
     database.exec(await prepare(message('paid'), { checkImmunityTimeInSeconds: 600 }));
-    await producer.sendInTransaction(message('shipped'), () => undefined);
-    await resumed.promise;
+    await Promise.all([producer.sendInTransaction(message('shipped'), () => undefined), resumed.promise]);
   });
   const list = async () => (await broker.cli('transaction', 'list')).stdout;
   await expect.poll(list).toContain('undecided, holds up 1');
