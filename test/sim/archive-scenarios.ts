@@ -4,7 +4,7 @@ import { Op } from '../../src/protocol/operations.ts';
 import { writeRecoverNote } from '../../src/replica/membership/forced-recovery.ts';
 import { ArchiveWorld, SEGMENT_BYTES } from './archived-group.ts';
 import { Violation } from './checkers/violation.ts';
-import { ensureTopic, sleep } from './workloads/workload.ts';
+import { ensureFiller, ensureTopic, sleep } from './workloads/workload.ts';
 
 export const HOSTS = ['r1', 'r2', 'r3'];
 const TOPIC = 'orders';
@@ -25,7 +25,7 @@ export const stateOf = (world: ArchiveWorld, hosts = HOSTS): BrokerStateMachine 
 export function produce(world: ArchiveWorld, hosts = HOSTS, isOn: () => boolean = () => true): Map<number, string> {
   const acknowledged = new Map<number, string>();
   world.client(hosts, async (client, io) => {
-    await ensureTopic(io, client, TOPIC, 1);
+    await ensureFiller(io, client, TOPIC);
     const producer = client.producer({ compressType: 'none' });
     for (let n = 0; ; n++, await sleep(io, 100)) {
       const sent = isOn()

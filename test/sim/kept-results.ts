@@ -9,7 +9,7 @@ import { Violation } from './checkers/violation.ts';
 import { SEGMENT_BYTES } from './full-disks/replica.ts';
 import { SmallDisks } from './full-disks/small-disks.ts';
 import { WireClient } from './wire-client.ts';
-import { insist, sleep } from './workloads/workload.ts';
+import { ensureFiller, insist, sleep } from './workloads/workload.ts';
 
 const DAY_MS = 24 * 3_600_000;
 const LIMIT_MS = 300_000;
@@ -30,8 +30,8 @@ class Weeks extends SmallDisks {
   static async begin(seed: number, segments: number, quotaBytes?: number): Promise<Weeks> {
     const weeks = new Weeks(seed, [segments, segments, segments]);
     await weeks.act('setting up', LIMIT_MS, async (client, io) => {
-      for (const topic of ['parts', 'last', 'noise'])
-        await insist(io, () => client.admin().createTopic(topic, { queues: 1 }));
+      await ensureFiller(io, client, 'noise');
+      for (const topic of ['parts', 'last']) await insist(io, () => client.admin().createTopic(topic, { queues: 1 }));
       if (quotaBytes !== undefined)
         await client.admin().setRetention(RESULTS_TOPIC, { retentionMs: 75 * DAY_MS, maxBytes: quotaBytes });
     });

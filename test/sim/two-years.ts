@@ -14,7 +14,7 @@ import { Server } from '../../src/server.ts';
 import { Prng } from './prng.ts';
 import type { SimProcess } from './process.ts';
 import { toyWorld } from './toy.ts';
-import { insist, sleep } from './workloads/workload.ts';
+import { ensureFiller, insist, sleep } from './workloads/workload.ts';
 
 const [HOST, PORT] = ['r1', 7460];
 const HOUR_MS = 3_600_000;
@@ -89,8 +89,8 @@ class Years {
     const { scheduler } = this.#world;
     const main = async (io: Io): Promise<void> => {
       const client = new LedgerClient({ endpoints: `ws://${HOST}:${PORT}`, logger: false, io });
-      for (const topic of ['filler', 'reminders'])
-        await insist(io, () => client.admin().createTopic(topic, { queues: 1 }));
+      await ensureFiller(io, client, 'filler');
+      await insist(io, () => client.admin().createTopic('reminders', { queues: 1 }));
       await program(client.jobs('reminders'), client, io);
       await client.close();
     };

@@ -5,7 +5,7 @@ import type { Server } from '../../../src/server.ts';
 import { ArchiveWorld } from '../../sim/archived-group.ts';
 import { planned, untilEqual } from '../../sim/standby/scenarios.ts';
 import { TwoSites } from '../../sim/standby/two-sites.ts';
-import { insist, sleep } from '../../sim/workloads/workload.ts';
+import { ensureFiller, insist, sleep } from '../../sim/workloads/workload.ts';
 import { leaveOldJobs, OLD_JOBS, OLD_TOPIC, pullAll } from '../../tools/support/old-jobs.ts';
 import { HOSTS, type Program, runnerOf, SHORT_RETENTION } from './programs.ts';
 
@@ -13,7 +13,7 @@ import { HOSTS, type Program, runnerOf, SHORT_RETENTION } from './programs.ts';
 const makeGaps =
   (leader: () => Server | undefined): Program =>
   async (client, io) => {
-    await insist(io, () => client.admin().createTopic('filler', { queues: 1 }));
+    await ensureFiller(io, client, 'filler');
     await leaveOldJobs(client);
     const state = leader()?.stateMachine ?? expect.unreachable();
     const producer = client.producer({ compressType: 'none' });

@@ -5,7 +5,7 @@ import { ArchiveWorld } from '../../sim/archived-group.ts';
 import { fullDisks, smallQuota, tenWeeks } from '../../sim/kept-results.ts';
 import { planned, untilEqual } from '../../sim/standby/scenarios.ts';
 import { TwoSites } from '../../sim/standby/two-sites.ts';
-import { insist, sleep } from '../../sim/workloads/workload.ts';
+import { ensureFiller, insist, sleep } from '../../sim/workloads/workload.ts';
 import { seedsOr } from '../../tools/seeds/chosen.ts';
 import { HOSTS, type Program, runnerOf, SHORT_RETENTION } from './programs.ts';
 
@@ -36,7 +36,8 @@ function twoResults(leader: () => Server | undefined): { before: Program; after:
     }
   };
   const before: Program = async (client, io) => {
-    for (const topic of ['filler', 'parts']) await insist(io, () => client.admin().createTopic(topic, { queues: 1 }));
+    await ensureFiller(io, client, 'filler');
+    await insist(io, () => client.admin().createTopic('parts', { queues: 1 }));
     const parts = client.jobs('parts', { keepResult: true });
     const worker = await parts.work((job) => job.text());
     ids.push((await parts.outcome(await parts.add('old'))).msgId);

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import type { ConsumeContext, JobHandler, LedgerClient } from '../../../src/index.ts';
 import { TwoSites } from '../../sim/standby/two-sites.ts';
-import { insist, sleep } from '../../sim/workloads/workload.ts';
+import { ensureFiller, insist, sleep } from '../../sim/workloads/workload.ts';
 import type { Program } from './programs.ts';
 
 const HOUR_MS = 3_600_000;
@@ -59,7 +59,8 @@ test('waits of 40 days outlast retention, restarts and the absence of all consum
 
   await world.install();
   await world.use(async (client, io) => {
-    for (const topic of ['filler', ...TOPICS]) await insist(io, () => client.admin().createTopic(topic, { queues: 1 }));
+    await ensureFiller(io, client, 'filler');
+    for (const topic of TOPICS) await insist(io, () => client.admin().createTopic(topic, { queues: 1 }));
     await client.producer().send({ topic: 'stream', body: 'paid' });
     for (const topic of Object.keys(WAITS))
       await client.jobs(topic).addMany(['paid', 'shipped'].map((body) => ({ body, orderingKey: 'o-1' })));

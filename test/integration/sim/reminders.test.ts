@@ -7,7 +7,7 @@ import { ArchiveWorld } from '../../sim/archived-group.ts';
 import { planned, untilEqual } from '../../sim/standby/scenarios.ts';
 import { TwoSites } from '../../sim/standby/two-sites.ts';
 import { twoYears } from '../../sim/two-years.ts';
-import { insist, sleep } from '../../sim/workloads/workload.ts';
+import { ensureFiller, insist, sleep } from '../../sim/workloads/workload.ts';
 import { seedsOr } from '../../tools/seeds/chosen.ts';
 import { HOSTS, type Program, runnerOf, SHORT_RETENTION } from './programs.ts';
 
@@ -35,7 +35,8 @@ function leases(leader: () => Server | undefined): { before: Program; after: Pro
   };
 
   const before: Program = async (client, io) => {
-    for (const topic of ['filler', 'leases']) await insist(io, () => client.admin().createTopic(topic, { queues: 1 }));
+    await ensureFiller(io, client, 'filler');
+    await insist(io, () => client.admin().createTopic('leases', { queues: 1 }));
     const queue = client.jobs('leases');
     await queue.addMany(['a', 'b', 'c', 'd'].map((body) => ({ body, delayMs: 10 * YEAR_MS, ...unique(body) })));
     await queue.remove({ dedupKey: 'b' });

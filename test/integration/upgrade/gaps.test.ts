@@ -2,6 +2,7 @@ import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { LedgerClient } from '../../../src/index.ts';
+import { markRead } from '../../tools/support/mark-read.ts';
 import { JOB_COUNT, leaveOldJobs, OLD_JOBS, OLD_QUEUE, OLD_TOPIC, pullAll } from '../../tools/support/old-jobs.ts';
 import { cli } from '../../unit/cli/run.ts';
 import { decodeMessages, TestClient } from '../../unit/gateway/rocketmq/remoting/test-client.ts';
@@ -17,6 +18,7 @@ beforeAll(async () => {
   today = new LedgerClient({ endpoints: broker.endpoint, logger: false });
   await leaveOldJobs(today);
   await today.admin().createTopic('filler', { queues: 1 });
+  await markRead(today, 'filler');
   const producer = today.producer({ compressType: 'none' });
   for (let mebibytes = 0; mebibytes < 17; mebibytes++)
     await producer.send({ topic: 'filler', body: new Uint8Array(2 ** 20) });

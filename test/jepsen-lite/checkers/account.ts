@@ -1,4 +1,4 @@
-import type { DroppedMessages } from '../../../src/protocol/operations/backlogs.ts';
+import { type DroppedMessages, UNREAD } from '../../../src/protocol/operations/backlogs.ts';
 import type { Deliveries } from './deliveries.ts';
 import { type Anomaly, Findings, type GuaranteeChecker, type Operation } from './operation.ts';
 import type { SeenLog } from './seen-log.ts';
@@ -67,8 +67,9 @@ export class AccountChecker implements GuaranteeChecker {
   #audit({ group, drops, deletedBefore, deletedAfter }: Account, index: number): void {
     this.#audits++;
     this.#deleted = deletedAfter;
+    // Short disks give up a topic that no consumer has read yet. It has no backlog.
     for (const drop of drops)
-      if (drop.cause !== 'size')
+      if (drop.cause !== 'size' && drop.group !== UNREAD)
         this.#findings.add(`the backlog of ${drop.group} in ${drop.topic} was deleted because of ${drop.cause}`, index);
     const reported = drops.find((drop) => drop.group === group)?.messages ?? 0;
     if (reported < deletedBefore || reported > deletedAfter)

@@ -10,6 +10,7 @@ import { LedgerError } from '../../../src/protocol/errors.ts';
 import type { Quota } from '../../../src/protocol/operations/quotas.ts';
 import type { TopicDescription } from '../../../src/protocol/operations/topics.ts';
 import type { ServerOptions } from '../../../src/server.ts';
+import { markRead } from '../../tools/support/mark-read.ts';
 import type { Stage } from '../actors.ts';
 import { type FinalLog, Violation } from '../checkers/violation.ts';
 import type { Prng } from '../prng.ts';
@@ -125,6 +126,12 @@ export async function ensureTopic(io: Io, client: LedgerClient, topic: string, q
     const { topics } = { topics: await client.admin().topics([topic]) };
     if (topics.length === 0) await client.admin().createTopic(topic, { queues });
   });
+}
+
+/** Creates a topic whose messages only fill the log. It has had a reader, so retention does not keep them. */
+export async function ensureFiller(io: Io, client: LedgerClient, topic: string): Promise<void> {
+  await ensureTopic(io, client, topic, 1);
+  await insist(io, () => markRead(client, topic));
 }
 
 /** Sends while new work may begin, without waiting for acknowledgements. @param meanMs between two sends */

@@ -86,13 +86,19 @@ function expectedUnits(given: Scenario): (readonly RetainedUnit[])[] {
   const byTopic = given.retentions.map((one, topic) => {
     const left = times(3, (queueId) => {
       const units = before[3 * topic + queueId]?.retained?.units ?? [];
-      const young = units.findIndex(({ logTimeMs }) => logTimeMs >= NOW_MS - (one?.retentionMs ?? 0));
+      const young = units.findIndex(({ logTimeMs }) => logTimeMs >= NOW_MS - (one?.retentionMs ?? NOW_MS));
       if (young < 0 || (given.queues[3 * topic + queueId]?.gap === 1 && given.expired > 1)) return [];
       return units.slice(Math.max(young, units.findLastIndex(({ position }) => position < SEGMENT) + 1));
     });
     return newest(left, one?.maxBytes ?? Number.POSITIVE_INFINITY, ownBytes);
   });
-  return newest(byTopic.flat(), given.maxUnits, () => 1);
+
+  // A topic without a retention is unread, and gets the units that the others leave.
+  const only = (isUnread: boolean): (readonly RetainedUnit[])[] =>
+    byTopic.flatMap((left, topic) => ((given.retentions[topic] === null) === isUnread ? left : left.map(() => [])));
+  const set = newest(only(false), given.maxUnits, () => 1);
+  const unread = newest(only(true), given.maxUnits - set.flat().length, () => 1);
+  return set.map((units, at) => [...units, ...(unread[at] ?? [])]);
 }
 
 const trimOf = (state: BrokerStateMachine, expired = 1) =>

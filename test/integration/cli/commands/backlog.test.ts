@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { NonRetryableError } from '../../../../src/index.ts';
+import { markRead } from '../../../tools/support/mark-read.ts';
 import { MIB, TestCluster, until } from '../../e2e/test-cluster.ts';
 
 const SLOW = { timeout: 120_000 };
@@ -17,6 +18,18 @@ async function twoMessages(topic: string): Promise<void> {
   for (const queue of await client.pullConsumer().queues(topic))
     await client.producer().send({ topic, queue, tag: queue.brokerName, body: queue.brokerName });
 }
+
+test('a topic stays unread when an operator looks at it, and not after a pull', SLOW, async () => {
+  await twoMessages('signups');
+  const isUnread = async (): Promise<boolean> =>
+    /No consumer has read [^.]*signups/.test((await cluster.cli('cluster', 'check')).stdout);
+  await cluster.cli('consume', 'signups', '--max', '2');
+  await cluster.cli('message', 'export', 'signups');
+  expect(await isUnread()).toBe(true);
+
+  await markRead(cluster.client(), 'signups');
+  await until('the topic has a reader', async () => !(await isUnread()));
+});
 
 test('consume without a group reads all broker groups, again and again, and leaves no group', SLOW, async () => {
   await twoMessages('news');
@@ -69,6 +82,7 @@ test(
     await twoMessages('orders');
     await cluster.json('group', 'reset-offset', 'billing', '--topic', 'orders', '--to', 'first');
     await cluster.createTopic('scans');
+    await markRead(cluster.client(), 'scans');
     const queue = { topic: 'scans', brokerName: 'a', queueId: 0 };
     const producer = cluster.client().producer({ compressType: 'none' });
     for (let i = 0; i < 34; i++) await producer.send({ topic: 'scans', queue, body: randomBytes(MIB) });
