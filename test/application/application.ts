@@ -4,6 +4,7 @@ import { sleep } from '../../src/io/waits.ts';
 import { Account, countOf, describeJob, type Job } from './account.ts';
 import type { Outcome } from './journal.ts';
 import type { Setup } from './setup.ts';
+import { READERS, type Reader } from './streams/readers.ts';
 import { PATIENCE_MS } from './times.ts';
 
 /** After an outage, a client may wait for 1 s before it connects, and a worker for 5 s before it asks for jobs. */
@@ -12,6 +13,8 @@ const RECOVERY_MS = 6_000;
 /** The web server and the operator. They run in the test's own process, and all features share them. */
 export class Application implements AsyncDisposable {
   readonly setup: Setup;
+  /** Of the stream of orders. */
+  readonly readers: readonly Reader[];
   readonly account: Account;
   readonly web: LedgerClient;
   readonly operator: LedgerClient;
@@ -22,8 +25,9 @@ export class Application implements AsyncDisposable {
   #names = 0;
   #isClosed = false;
 
-  constructor(setup: Setup) {
+  constructor(setup: Setup, readers: readonly Reader[] = READERS) {
     this.setup = setup;
+    this.readers = readers;
     this.account = new Account(setup.journal);
     this.web = setup.connect('web');
     this.operator = setup.connect('operator');

@@ -10,7 +10,7 @@ import type { Feature } from '../feature.ts';
 import { FEATURES } from '../features.ts';
 import { QUEUES, type Queue, type QueueKind } from '../queues.ts';
 import type { Rewind } from '../streams/audits.ts';
-import { ACCOUNTING, READERS } from '../streams/readers.ts';
+import { ACCOUNTING, READERS, type Reader } from '../streams/readers.ts';
 import { streamReminders, streamWorkloads, untilRead } from '../streams/workloads.ts';
 import { workloadsOf } from '../workload.ts';
 import { Administrator } from './administrator.ts';
@@ -61,6 +61,8 @@ export interface RunOptions {
   readonly features?: readonly Feature[];
   /** The kinds of job queues. Each feature must have one of them. Default: all. */
   readonly kinds?: readonly QueueKind[];
+  /** Of the stream. Default: all. */
+  readonly readers?: readonly Reader[];
   /** The stream also gets delayed events. */
   readonly hasStreamReminders?: boolean;
   /** Default: three replicas, and a standby. */
@@ -78,7 +80,8 @@ export function simulateApplication(seed: number, options: RunOptions = {}): Pro
 }
 
 async function simulate(seed: number, options: RunOptions): Promise<string> {
-  const { kinds, hardware = { replicas: 3, hasStandby: true }, story = wholeStory } = options;
+  const { kinds, readers = READERS, hasStreamReminders = false } = options;
+  const { hardware = { replicas: 3, hasStandby: true }, story = wholeStory } = options;
   const isUsed = (kind: QueueKind): boolean => kinds?.includes(kind) !== false;
   const queues = QUEUES.filter(({ kind }) => isUsed(kind));
   const features = (options.features ?? FEATURES).map((each) => ({ ...each, queues: each.queues.filter(isUsed) }));
@@ -97,12 +100,7 @@ async function simulate(seed: number, options: RunOptions): Promise<string> {
       await administer((administrator) => administrator.define(queues));
       await firstStart(queues, (user) => production.clientOptions(io, user));
       const definitions = await administer((administrator) => administrator.definitions());
-      const scene = await begin(
-        production,
-        io,
-        { features, queues, hasStreamReminders: options.hasStreamReminders === true },
-        log,
-      );
+      const scene = await begin(production, io, { features, queues, readers, hasStreamReminders }, log);
 
       await story(scene);
 
@@ -120,21 +118,25 @@ async function simulate(seed: number, options: RunOptions): Promise<string> {
   return timeline.join('\n');
 }
 
+/** What the application consists of in one run. */
+interface Parts {
+  readonly features: readonly Feature[];
+  readonly queues: readonly Queue[];
+  readonly readers: readonly Reader[];
+  readonly hasStreamReminders: boolean;
+}
+
 async function begin(
   production: Production,
   io: Io,
-  {
-    features,
-    queues,
-    hasStreamReminders,
-  }: Required<Pick<RunOptions, 'features' | 'hasStreamReminders'>> & { readonly queues: readonly Queue[] },
+  { features, queues, readers, hasStreamReminders }: Parts,
   log: Scene['log'],
 ): Promise<Scene> {
-  const workers = new Workers(production, features, queues);
+  const workers = new Workers(production, features, queues, readers);
   await workers.start();
 
   const random = production.sites.prng.fork();
-  const application = new Application(production.setupOf(io));
+  const application = new Application(production.setupOf(io), readers);
   const rewinds: Rewind[] = [];
   const workloads = [
     ...(await workloadsOf(application, features, random)),

@@ -3,7 +3,7 @@ import type { HttpWorker } from '../../tools/support/http-jobs.ts';
 import type { Feature } from '../feature.ts';
 import { workOverHttp } from '../features/http-workers.ts';
 import type { Queue } from '../queues.ts';
-import { startReaders } from '../streams/readers.ts';
+import { type Reader, startReaders } from '../streams/readers.ts';
 import { Worker } from '../worker.ts';
 import type { Production } from './production.ts';
 
@@ -12,12 +12,19 @@ export class Workers {
   readonly #production: Production;
   readonly #features: readonly Feature[];
   readonly #queues: readonly Queue[];
+  readonly #readers: readonly Reader[];
   /** By name, which is also their host. The oldest comes first. */
   readonly #running = new Map<string, Worker>();
   readonly #overHttp = new Map<string, HttpWorker[]>();
   #deployed = 0;
 
-  constructor(production: Production, features: readonly Feature[], queues: readonly Queue[]) {
+  constructor(
+    production: Production,
+    features: readonly Feature[],
+    queues: readonly Queue[],
+    readers: readonly Reader[],
+  ) {
+    this.#readers = readers;
     this.#queues = queues;
     this.#production = production;
     this.#features = features;
@@ -57,7 +64,7 @@ export class Workers {
       name,
       http.map((queue) => workOverHttp(worker, queue.name)),
     );
-    await Promise.all([startReaders(worker), ...node.map((queue) => worker.work(queue))]);
+    await Promise.all([startReaders(worker, this.#readers), ...node.map((queue) => worker.work(queue))]);
   }
 
   async #stop(name: string): Promise<void> {

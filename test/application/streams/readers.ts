@@ -48,9 +48,9 @@ const OPTIONS = {
 export const batchWaitOf = (kind: Reader['kind']): number =>
   (OPTIONS[kind] as Partial<ConsumerOptions>).batchWaitMs ?? 0;
 
-export async function startReaders(worker: Worker): Promise<void> {
+export async function startReaders(worker: Worker, readers: readonly Reader[]): Promise<void> {
   await Promise.all(
-    READERS.filter(({ workers }) => worker.name.startsWith(workers)).map((reader) => start(worker, reader)),
+    readers.filter(({ workers }) => worker.name.startsWith(workers)).map((reader) => start(worker, reader)),
   );
 }
 

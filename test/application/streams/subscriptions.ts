@@ -6,7 +6,7 @@ import type { Prng } from '../../sim/prng.ts';
 import type { Job } from '../account.ts';
 import type { Application } from '../application.ts';
 import type { Workload } from '../workload.ts';
-import { ORDERS, type OrderEvent, READERS } from './readers.ts';
+import { ORDERS, type OrderEvent } from './readers.ts';
 
 /** The flag with which an operator asks for a producer of the group that has none. */
 export const START_PRODUCERS = 'start the producers';
@@ -35,7 +35,9 @@ export function subscriptions(application: Application, random: Prng): Workload 
     let copies: Job[] = [];
     const work = (): void => {
       if (fate === 'diesBeforeCommit') throw new Error('killed');
-      copies = READERS.map(({ name }) => account.open({ id: body.id, queue: name, tag: '', key, addedMs: beganMs }));
+      copies = application.readers.map(({ name }) =>
+        account.open({ id: body.id, queue: name, tag: '', key, addedMs: beganMs }),
+      );
     };
 
     await using client = setup.connect('web');
@@ -88,7 +90,7 @@ export function subscriptions(application: Application, random: Prng): Workload 
       stuck.push(...(await change(DESERTED_GROUP, 'diesAfterCommit', DESERTED_GROUP)));
       const later = await Promise.all(Array.from({ length: PROCESSES }, () => change(DESERTED_GROUP, 'lives')));
       stuck.push(...later.flat());
-      assert.equal(stuck.length, (1 + PROCESSES) * READERS.length);
+      assert.equal(stuck.length, (1 + PROCESSES) * application.readers.length);
 
       // Nobody may wait for them yet.
       for (const copy of stuck) copy.fate = 'unstored';

@@ -14,7 +14,7 @@ import {
   withoutFailedRuns,
 } from './audits.ts';
 import { lateConsumer } from './late-consumer.ts';
-import { ACCOUNTING, batchWaitOf, ORDERS, type OrderEvent, READERS } from './readers.ts';
+import { ACCOUNTING, batchWaitOf, ORDERS, type OrderEvent } from './readers.ts';
 import { subscriptions } from './subscriptions.ts';
 import { waitingRetries } from './waiting-retries.ts';
 
@@ -39,14 +39,14 @@ export const streamWorkloads = (application: Application, rewinds: readonly Rewi
 function prepare(application: Application, key: string, failsOnce = false, tag = '') {
   const { account, setup } = application;
   const body: OrderEvent = { id: application.unique(ORDERS), failsOnce };
-  const copies = READERS.map(({ name }) =>
+  const copies = application.readers.map(({ name }) =>
     account.open({ id: body.id, queue: name, tag, key, addedMs: setup.nowMs() }),
   );
   return { copies, message: { topic: ORDERS, orderingKey: key, body } };
 }
 
 /** Waits until these readers have finished all stored events. */
-export function untilRead(application: Application, readers = READERS): Promise<void> {
+export function untilRead(application: Application, readers = application.readers): Promise<void> {
   const stored = readers
     .flatMap(({ name }) => application.account.jobsOf(name))
     .filter(({ fate }) => fate === 'finished');
@@ -82,7 +82,7 @@ function events(application: Application, rewinds: readonly Rewind[], random: Pr
       };
     },
     audit() {
-      for (const { name, kind } of READERS) {
+      for (const { name, kind } of application.readers) {
         const copies = account.jobsOf(name);
         eachJobMeetsItsFate(copies);
         noAttemptIsLost(copies);

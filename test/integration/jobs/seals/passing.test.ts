@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest';
+import { SEAL_MS } from '../../../../src/protocol/operations/seals.ts';
 import { GROUPS, type Handle, inLab, type Lab, range } from './lab.ts';
 
 const topic = 'orders';
@@ -101,6 +102,19 @@ describe('a transaction that is open at the change', () => {
     inLab(4, async (lab) => {
       await begin(lab, 60_000);
       await expect(grow(lab)).rejects.toThrow(/IN_PROGRESS.*producer group shop has an ordering key/);
+    }));
+
+  test('does not stop the sends while a script repeats the change', () =>
+    inLab(4, async (lab) => {
+      await lab.app.admin().createTopic(topic, { queues: 2 }, ['a', 'b']);
+      const producer = lab.app.transactionProducer({ group: 'shop', checkLocalTransaction: () => 'unknown' });
+      const queue = { topic, brokerName: 'b', queueId: 0 };
+      await producer.sendInTransaction({ topic, queue, orderingKey: 'open', body: '' }, () => 'unknown');
+
+      for (const _ of range(3)) await expect(grow(lab)).rejects.toMatchObject({ code: 'IN_PROGRESS' });
+      const refusedMs = lab.nowMs();
+      await send(lab, 'x');
+      expect(lab.nowMs() - refusedMs).toBeLessThan(SEAL_MS / 2);
     }));
 });
 
