@@ -1,9 +1,2 @@
-/** A service is slow for some keys, so ordered handlers get a backlog while the keys move. */
-import { sleep } from '../../src/io/waits.ts';
-import type { Setup } from './setup.ts';
-
+/** The flag with which a service fails or hangs for one key, so that ordered handlers get a backlog. */
 export const stallOf = (key: string | undefined): string => `stall.${key}`;
-
-export async function whileStalled({ clock, flags }: Setup, key: string | undefined): Promise<void> {
-  while (flags.has(stallOf(key))) await sleep(clock, 200);
-}

@@ -2,7 +2,7 @@
 import type { ConsumerOptions, MessageQueue, ReceivedMessage } from '../../../src/index.ts';
 import { sorted, spoil } from '../habits.ts';
 import type { Outcome } from '../journal.ts';
-import { whileStalled } from '../stalls.ts';
+import { stallOf } from '../stalls.ts';
 import type { Worker } from '../worker.ts';
 
 export const ORDERS = 'orders';
@@ -143,14 +143,16 @@ function begin(
 
 async function handle(worker: Worker, reader: Reader, message: ReceivedMessage, token?: number): Promise<void> {
   const { id, failsOnce } = message.data as OrderEvent;
+  const { orderingKey } = message;
   const end = begin(worker, reader, message, token);
   await worker.takeAMoment();
-  if (reader.kind === 'ordered') await whileStalled(worker.setup, message.orderingKey);
 
   const { flags } = worker.setup;
   const hasFailed = `${id}.${reader.name}`;
   const retries = reader.kind !== 'loop';
-  if (!failsOnce || !retries || flags.has(hasFailed)) return end('finished');
+  // A handler that hung instead would lose its queue in a rebalance.
+  const isStalled = reader.kind === 'ordered' && flags.has(stallOf(orderingKey));
+  if (!isStalled && (!failsOnce || !retries || flags.has(hasFailed))) return end('finished');
   flags.add(hasFailed);
   end('failed');
   throw new Error('the database is down');
