@@ -36,6 +36,12 @@ export const uniqueKeys: Feature<{ readonly flag?: string }> = {
     const after = await stage.add({}, options);
     assert.equal(after.fate, dedupUntil === undefined ? 'unstored' : 'finished');
     if (after.fate === 'finished') await stage.untilRun('finished', after);
+
+    // The web server may only send, so the first of these goes on if it waits already.
+    const due = await stage.add({}, { ...options, replace: true });
+    const next = await stage.add({}, { ...options, replace: true });
+    assert.deepEqual([due.fate, next.fate], ['finished', 'finished']);
+    await stage.untilRun('finished', due, next);
   },
   async beforeDays(stage) {
     const dedupKey = stage.unique();
