@@ -1,7 +1,6 @@
 /**
  * Deduplication. A payment provider repeats its notice, and the customer still gets one mail. A document is edited five
- * times in a row, and is indexed once: the job waits for as long as its key is taken, so it runs after all edits that
- * were dropped.
+ * times in a row, and is indexed once: each edit replaces the delayed job of the one before it.
  */
 import { LedgerClient } from '../src/index.ts'; // in a project of yours: from 'ledgermq'
 
@@ -16,10 +15,10 @@ for (const notice of [1, 2]) {
   console.log(`notice ${notice}: ${duplicate ? 'a duplicate' : 'stored'}`);
 }
 
-const BURST_MS = 1_000;
-const reindex = { dedupKey: `${order}/index`, dedupWindowMs: BURST_MS, delayMs: BURST_MS };
+const reindex = { dedupKey: `${order}/index`, delayMs: 1_000, replace: true };
 const edits = await Promise.all([1, 2, 3, 4, 5].map(() => followUps.add('index', reindex)));
-console.log(`${edits.length} edits, ${edits.filter(({ duplicate }) => !duplicate).length} job`);
+const states = await Promise.all(edits.map((edit) => followUps.state(edit)));
+console.log(`${edits.length} edits, ${states.filter((job) => job?.state !== 'removed').length} job`);
 
 const { promise: indexed, resolve } = Promise.withResolvers<void>();
 await followUps.work((job) => {

@@ -123,3 +123,23 @@ test('the removal of a broker group waits for the windows of a spread topic', ()
     await lab.sleep(65_000);
     await lab.topics.remove('a', false);
   }));
+
+test.each([false, true])('reminders are replaced after each change; with an ordering key: %s', (isOrdered) =>
+  inLab(async (lab) => {
+    const queue = await spread(lab);
+    const reminders = KEYS.map((dedupKey) => ({
+      body: 'x',
+      dedupKey,
+      delayMs: DAY_MS,
+      ...(isOrdered && { orderingKey: dedupKey }),
+    }));
+    await queue.addMany(reminders);
+
+    for (const change of [addGroup, addQueues, drain, undo]) {
+      await change(lab);
+      const added = await queue.addMany(reminders.map((reminder) => ({ ...reminder, replace: true })));
+      const { jobs } = await queue.list({ state: 'delayed' });
+      expect(jobs.map(({ msgId }) => msgId).sort(), change.name).toEqual(added.map(({ msgId }) => msgId).sort());
+    }
+  }),
+);
