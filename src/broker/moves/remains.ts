@@ -13,6 +13,8 @@ import { queueKey, type TopicState } from '../topics/state/topics.ts';
 const IN_TRANSIT_MS = 10_000;
 /** A drain switches all its job queues before it asks for the first parcel. */
 const IDLE_HOLD_MS = 60_000;
+/** Longer than a walk over all jobs of a queue. */
+const RECENT_MS = 3_600_000;
 
 export const isClosedIn = ({ placement }: TopicState, brokerName: string): boolean =>
   placement.some((place) => place.brokerName === brokerName && place.perm === Perm.read);
@@ -100,4 +102,11 @@ export function checkNoParcel(state: BrokerStateMachine, topic: TopicState): voi
 export function laterHomes({ seals }: BrokerStateMachine, { id, placement }: TopicState): string[] {
   const closedBy = seals.closedBy(id);
   return closedBy === null || closedBy === 'order' ? [] : openPlaces(placement).map(({ brokerName }) => brokerName);
+}
+
+/** The broker groups, perhaps including this one, to which delayed messages have lately followed their keys. */
+export function recentKeyHomes(state: BrokerStateMachine, topic: TopicState): string[] {
+  const { confirmedMs, parcels } = state.moves;
+  const isRecent = parcels.has(topic.id) || state.logTimeMs - (confirmedMs.get(topic.id) ?? -RECENT_MS) < RECENT_MS;
+  return isRecent ? openPlaces(topic.placement).map(({ brokerName }) => brokerName) : [];
 }

@@ -65,8 +65,10 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
   readonly parcels = new Map<number, Parcel>();
   /** The broker groups that may have keys and unfinished jobs, each with the log time at which it was last added. */
   readonly formerHomes = new Map<number, Map<string, number>>();
-  /** The topics whose last move was a drain or an undo without `--keep-order` (former-homes.ts). */
+  /** Only leaders of 0.7.0 read it: the topics that do not wait for a silent former home. */
   readonly lenient = new Set<number>();
+  /** The log time at which this process has applied the last confirmation of a parcel. It is not part of the state. */
+  readonly confirmedMs = new Map<number, number>();
   readonly #arrivals = new Map<number, Map<string, Arrival>>();
   readonly #tables: Tables;
   #duplicates = new Map<string, string>();
@@ -156,6 +158,7 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
         break;
       case 'parcelConfirm':
         this.#confirm(command);
+        this.confirmedMs.set(command.topicId, entry.logTimeMs);
         break;
       case 'formerHomesAdd':
         for (const brokerName of command.brokerNames)
@@ -216,7 +219,8 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
   // ---- the table ----------------------------------------------------------------------------------------------------
 
   topicDropped({ id }: TopicState): void {
-    for (const table of [this.parcels, this.#arrivals, this.formerHomes, this.lenient]) table.delete(id);
+    for (const table of [this.parcels, this.#arrivals, this.formerHomes, this.lenient, this.confirmedMs])
+      table.delete(id);
   }
 
   clear(): void {

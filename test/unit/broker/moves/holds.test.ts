@@ -1,0 +1,158 @@
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { expect, test } from 'vitest';
+import { LevelOf } from '../../../../src/broker/settings/state/feature-level.ts';
+import { Op } from '../../../../src/protocol/operations.ts';
+import { BatchFlag } from '../../../../src/protocol/record-batch.ts';
+import { tagHash } from '../../../../src/protocol/tag-hash.ts';
+import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
+import { newTopic } from '../../../tools/support/topic-requests.ts';
+import { SecuredBroker } from '../access/secured.ts';
+import { DAY, SmallDisks } from '../retention/backlog/small-disks.ts';
+
+const RECORD = { topic: 'q', topicId: 7, perm: 6, messageType: 'normal', replication: 2, deleted: false } as const;
+const recordOf = (version: number, queues: number) => ({
+  ...RECORD,
+  version,
+  placement: [{ brokerName: 'broker-a', queues }],
+});
+/** Its hash is 98: the key has queue 0 of two, and queue 2 of four. */
+const KEY = 'b';
+const BY_WHEEL = { flag: BatchFlag.delayMs, delay: 1_000 };
+const BY_LEVEL = { flag: BatchFlag.delayLevel, delay: 1 };
+
+class Group extends SmallDisks {
+  /** Stores a reminder in the topic `q`, which has two queues. */
+  async remind(queueId: number, deferral: typeof BY_WHEEL | typeof BY_LEVEL = BY_WHEEL): Promise<this> {
+    await this.ask(Op.topicPut, recordOf(1, 2));
+    this.broker.sent(this.session, 'q', queueId, makeBatch({ orderingKey: KEY, deferral }));
+    return this;
+  }
+
+  async grow(): Promise<void> {
+    await this.ask(Op.moveArm, { topic: 'q', version: 1 });
+    await this.ask(Op.topicPut, recordOf(2, 4));
+  }
+
+  /** The command's part. */
+  async follow(): Promise<void> {
+    const { delayed } = await this.ask(Op.moveStatus, { topic: 'q' });
+    const pack = { to: 'broker-a', above: 0, cursor: { list: 0, unit: 0 }, purpose: 'keys' } as const;
+    const id = this.broker.request(this.session, Op.moveJobsOut, { topic: 'q', stored: 0, pack });
+    await this.settle();
+
+    const { number = 0, jobs = [] } = (await this.ask(Op.moveJobsOut, { topic: 'q', stored: 0 })).parcel ?? {};
+    const parcel = { topic: 'q', from: 'broker-a', number, jobs };
+    if (jobs.length > 0) this.broker.request(this.session, Op.moveJobsIn, parcel, this.session.raws.get(id));
+    await this.settle();
+    await this.ask(Op.moveJobsOut, { topic: 'q', stored: number });
+    await this.ask(Op.moveSettle, { topic: 'q', hold: delayed?.hold ?? 0 });
+  }
+
+  /** The number of messages in each queue. */
+  get sizes(): number[] | undefined {
+    return this.state.topics.named('q')?.queues.map(({ nextOffset }) => nextOffset);
+  }
+}
+
+const DEFERRALS = [
+  ['the wheel', BY_WHEEL],
+  ['a level', BY_LEVEL],
+] as const;
+
+test.each(DEFERRALS)('a held timer of %s outlasts days, trims and snapshots', async (_, deferral) => {
+  const group = await new Group().remind(0, deferral);
+  await group.grow();
+  for (let round = 0; round < 3; round++) {
+    group.fill(3);
+    await group.check(4);
+  }
+  expect(group.deletedSegments).toBeGreaterThan(0);
+  expect(group.sizes).toEqual([0, 0, 0, 0]);
+  group.expectSameElsewhere();
+
+  await group.follow();
+  expect([group.sizes, group.state.keyMoves.holds.size]).toEqual([[0, 0, 1, 0], 0]);
+  await group.check(1);
+  expect([group.sizes, group.state.timers.wheel.pending]).toEqual([[0, 0, 1, 0], 0]);
+});
+
+test.each(DEFERRALS)(
+  'a delivery from %s that the leader has gathered before the hold is refused',
+  async (_, deferral) => {
+    const group = await new Group().remind(0, deferral);
+    await group.ask(Op.moveArm, { topic: 'q', version: 1 });
+
+    // The record is proposed first, and has a log time at which the timer is due.
+    group.broker.replica.passTime(2_000);
+    group.broker.ask(group.session, Op.topicPut, newTopic(group.broker, 'other'));
+    group.broker.request(group.session, Op.topicPut, recordOf(2, 4));
+    group.broker.clock.advance(5_000);
+    await nextTurn();
+    await group.settle();
+    expect(group.sizes).toEqual([0, 0, 0, 0]);
+  },
+);
+
+test('a message stays if no former layout gave its key that queue, as with a custom selector of 0.7.0', async () => {
+  const group = await new Group().remind(1);
+  await group.grow();
+  await group.follow();
+  await group.check(1);
+  expect(group.sizes).toEqual([0, 1, 0, 0]);
+
+  const queueOf = async (queueId: number): Promise<number> =>
+    (await group.ask(Op.moveKeyQueue, { topic: 'q', queueId, keyHash: tagHash(KEY) })).queueId;
+  expect([await queueOf(0), await queueOf(1)]).toEqual([2, 1]);
+});
+
+test('a change by a client that cannot carry messages holds none, even after a command that has armed and died', async () => {
+  const group = await new Group().remind(0);
+  await group.ask(Op.moveArm, { topic: 'q', version: 1 });
+  await group.ask(Op.topicPut, recordOf(2, 2));
+  await group.ask(Op.topicPut, recordOf(3, 4));
+  await group.check(1);
+  expect(group.sizes).toEqual([1, 0, 0, 0]);
+});
+
+test('a walk does not end a hold that a later change has renewed', async () => {
+  const group = await new Group().remind(0);
+  await group.grow();
+  const { delayed } = await group.ask(Op.moveStatus, { topic: 'q' });
+  await group.ask(Op.moveArm, { topic: 'q', version: 2 });
+  await group.ask(Op.topicPut, recordOf(3, 5));
+
+  await group.ask(Op.moveSettle, { topic: 'q', hold: delayed?.hold ?? 0 });
+  expect(group.state.keyMoves.holds.size).toBe(1);
+});
+
+test('below its feature level, no topic can be armed', async () => {
+  const broker = new BrokerHarness();
+  broker.featureLevel.announcedLevel = () => LevelOf.keyMoves - 1;
+  broker.replica.leadReady();
+  const session = broker.session();
+  broker.ask(session, Op.topicPut, recordOf(1, 2));
+
+  const id = broker.request(session, Op.moveArm, { topic: 'q' });
+  await nextTurn();
+  expect(session.answers.get(id)).toBe('FEATURE_LEVEL');
+});
+
+test.each([
+  ['Update', 0, {}],
+  ['Update', 1, 'NO_PERMISSION'],
+  ['Update,Pub', 1, 'NO_PERMISSION'],
+  ['Update,Sub', 1, 'NO_PERMISSION'],
+  ['Update,Pub,Sub', 1, {}],
+])('the check of a user with %s, with %i delayed messages, gives %j', async (actions, messages, answer) => {
+  const broker = new SecuredBroker();
+  const { harness } = broker;
+  const admin = harness.session('admin');
+  harness.ask(admin, Op.topicPut, recordOf(1, 2));
+  if (messages > 0) harness.sent(admin, 'q', 0, makeBatch({ deferral: { ...BY_WHEEL, delay: DAY } }));
+
+  broker.put('u', [`${actions} Topic:q`]);
+  const session = harness.session('u');
+  const id = harness.request(session, Op.moveArm, { topic: 'q' });
+  await nextTurn();
+  expect(session.answers.get(id)).toEqual(answer);
+});
