@@ -1,9 +1,11 @@
 import { describe, expect, test } from 'vitest';
 import { beginOffset } from '../../../../src/broker/offsets/group-starts.ts';
 import { fairShare } from '../../../../src/broker/retention/unread/shares.ts';
+import { LevelOf } from '../../../../src/broker/settings/state/feature-level.ts';
 import type { QueueState } from '../../../../src/broker/topics/state/topics.ts';
 import { LOOKING_MEMBER } from '../../../../src/protocol/operations/pull.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
+import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import { newTopic } from '../../../tools/support/topic-requests.ts';
 import { SEGMENT, SmallDisks } from './backlog/small-disks.ts';
 
@@ -67,6 +69,19 @@ describe.each<[string, (disks: Unread) => unknown]>([
   });
 });
 
+test('before its feature level nothing is unread, and the raise marks the topics that have groups', async () => {
+  const disks = new Unread({ holdsLevel: true });
+  await disks.turnOver();
+  expect([disks.queue.messageCount, disks.drops]).toEqual([0, []]);
+
+  disks.place('g', 0, 2);
+  disks.run({ type: 'featureLevelRaise', level: LevelOf.unreadTopics });
+  disks.run({ type: 'groupDelete', group: 'g', deadLetters: true });
+  const { readers, topics } = disks.state;
+  expect(topics.public().flatMap((topic) => (readers.isUnread(topic) ? topic.name : []))).toEqual(['jobs']);
+  disks.expectSameElsewhere();
+});
+
 test("an operator's look is no reader", async () => {
   const disks = new Unread();
   await disks.pull(LOOKING_MEMBER);
@@ -117,6 +132,16 @@ test('a topic that exceeds the quota within the retention is not copied', async 
     expect(events.retained).toBeNull();
   }
   expect([await disks.read(), disks.drops]).toEqual([JOBS, [`%UNREAD% events ${events.minOffset} disk`]]);
+});
+
+test('a large old message stays when many small ones follow it', async () => {
+  const disks = new Unread();
+  const events = disks.addTopic('events');
+  disks.fill(0.25, 'events');
+  await disks.turnOver(2);
+  for (let idLow = 0; idLow < 100; idLow++) disks.broker.sent(disks.session, 'events', 0, makeBatch({ idLow }));
+  await disks.check(2);
+  expect([events.minOffset, events.logMinOffset, disks.drops]).toEqual([0, 1, []]);
 });
 
 test('unread topics never stop sends, and all that short disks delete is recorded', async () => {

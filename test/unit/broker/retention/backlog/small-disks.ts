@@ -31,7 +31,7 @@ export class SmallDisks {
   readonly #volumeBytes: number;
   #jobs = 0;
 
-  constructor({ percent = null as number | null, segments = 22 } = {}) {
+  constructor({ percent = null as number | null, segments = 22, holdsLevel = false } = {}) {
     this.#volumeBytes = segments * SEGMENT;
     const space = (): Promise<DiskSpace> => Promise.resolve(this.#disk(0));
     const diskWatermark = {
@@ -43,7 +43,8 @@ export class SmallDisks {
       filesBegin: () => this.filesBegin ?? this.state.startPosition(),
       others: () => this.#reports ?? [this.#disk(1), this.#disk(2)],
     };
-    this.broker = new BrokerHarness({}, SEGMENT, {}, { diskWatermark });
+    const held = holdsLevel ? { featureLevel: { announcedLevel: () => 0, autoRaise: false } } : {};
+    this.broker = new BrokerHarness({}, SEGMENT, {}, { diskWatermark, ...held });
     this.state = this.broker.machine;
 
     // A leader measures its disk at once, which needs the fields above.

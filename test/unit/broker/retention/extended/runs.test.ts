@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { LevelOf } from '../../../../../src/broker/settings/state/feature-level.ts';
 import type { QueueState } from '../../../../../src/broker/topics/state/topics.ts';
 import { ERRORS } from '../../../../../src/protocol/errors.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
@@ -10,8 +11,8 @@ import { DAY, SmallDisks } from '../backlog/small-disks.ts';
 class KeptJobs extends SmallDisks {
   readonly queue = this.state.topics.queue(1, 0) as QueueState;
 
-  constructor(days: number, maxBytes: number) {
-    super({ segments: 200 });
+  constructor(days: number, maxBytes: number, holdsLevel = false) {
+    super({ segments: 200, holdsLevel });
     this.run({ type: 'retentionSet', name: 'jobs', retentionMs: days * DAY, maxBytes });
   }
 
@@ -34,6 +35,23 @@ test('a retention keeps far more batches than the state has units, over many tri
     await jobs.liveDays(40, 6);
     expect([await jobs.read(), jobs.drops]).toEqual([Array.from({ length: 240 }, (_, n) => n), []]);
     expect(jobs.queue.logMinOffset).toBeGreaterThan(200);
+    jobs.expectSameElsewhere();
+  }));
+
+test('a table that the last release has filled is joined after the upgrade, without a loss or a refusal', () =>
+  withStateLimits({ maxRetainedUnits: 20 }, async () => {
+    const jobs = new KeptJobs(365, 2 ** 30, true);
+    await jobs.liveDays(1, 20);
+    await jobs.liveDays(4, 0);
+    expect(jobs.state.retained.size).toBe(20);
+
+    jobs.run({ type: 'featureLevelRaise', level: LevelOf.extendedRuns });
+    jobs.broker.markRead('clicks');
+    await jobs.check();
+    await jobs.liveDays(1, 20);
+    await jobs.liveDays(6, 0);
+    expect([jobs.queue.logMinOffset, (await jobs.read()).length, jobs.drops]).toEqual([40, 40, []]);
+    expect(jobs.state.retained.size).toBeLessThan(5);
     jobs.expectSameElsewhere();
   }));
 
