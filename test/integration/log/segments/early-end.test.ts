@@ -204,7 +204,7 @@ describe('a trim', () => {
     expect(filesWith(world, 'kept')).toContain(RING);
   });
 
-  test('keeps the recorded end of the log through a crash', () =>
+  test('keeps the recorded end of the log through a crash, after which the start erases the rest', () =>
     atEachOperation(
       async (world) => {
         const test = await quietLog(world);
@@ -216,6 +216,7 @@ describe('a trim', () => {
         expect(end?.index).toBe(test.log.lastIndex);
         const { log } = await open(world, { segmentBytes: 16 * SEGMENT_BYTES, start });
         expect([log.lastIndex, log.recovery.voteFloor]).toEqual([test.log.lastIndex, 0]);
+        expect(filesWith(world, 'erased')).toEqual([]);
       },
     ));
 });

@@ -8,6 +8,7 @@
  *    leader knew.
  *  - No checkpoint and no waiting room has an offset of a gap, also after a reset (`../../../pop/state/pop-table.ts`).
  *    So gaps never shrink. They end when the queue begins behind them.
+ *  - Removed jobs and dead letters become gaps, too (`removed-runs.ts`).
  *  - A batch may be copied whole, so readers leave out the gaps within it. Nothing would keep such a message for a
  *    stream's retry.
  */
@@ -15,6 +16,7 @@
 import { assert } from '../../../../base/assert.ts';
 import { sortedInSteps } from '../../../../base/sorted.ts';
 import { atOnce, type Budget, NO_LIMIT, type Task } from '../../../../base/task.ts';
+import { isDlqTopic } from '../../../../protocol/names.ts';
 import type { AppliedEntry } from '../../../../replica/types.ts';
 import { StateLimits } from '../../../limits.ts';
 import { LevelOf } from '../../../settings/state/feature-level.ts';
@@ -39,17 +41,19 @@ import type { Backlog, Backlogs, Moment } from '../../backlog/state/backlogs.ts'
 import type { Drops } from '../../backlog/state/drops.ts';
 import type { GAP_COMMANDS } from '../../state/commands.ts';
 import { Gaps } from './gaps.ts';
+import { type Bounds, type Removals, removedRuns, withRuns } from './removed-runs.ts';
 import { thinned } from './thinned.ts';
 
 type Thin = CommandsIn<typeof GAP_COMMANDS>;
 
-/** The moment matters only for dead letters, and internal topics get no gaps. */
+/** The moment matters only for dead letters, and their gaps do not depend on it. */
 const ANY_MOMENT: Moment = { logTimeMs: 0, upTo: 0 };
 
-export interface GapSources {
+export interface GapSources extends Removals {
   readonly topics: Topics;
   readonly backlogs: Backlogs;
   readonly drops: Drops;
+  readonly featureLevel: number;
 }
 
 export class GapTable implements LargeStateTable, CommandHandler<typeof GAP_COMMANDS> {
@@ -80,7 +84,7 @@ export class GapTable implements LargeStateTable, CommandHandler<typeof GAP_COMM
   *backlogsOf(queues: Iterable<QueueState>, budget: Budget): Task<ReadonlyMap<QueueState, readonly Backlog[]>> {
     const found = new Map<QueueState, Backlog[]>();
     for (const queue of queues) {
-      if (!queue.topic.internal) found.set(queue, []);
+      if (this.#mayHaveGaps(queue)) found.set(queue, []);
       if (budget.shouldYield(1)) yield;
     }
 
@@ -88,11 +92,28 @@ export class GapTable implements LargeStateTable, CommandHandler<typeof GAP_COMM
     return found;
   }
 
+  /** The gaps that a queue has after a `thin`. */
+  *after(queue: QueueState, backlogs: readonly Backlog[], to: number, budget: Budget): Task<Gaps> {
+    const gaps = queue.topic.internal ? queue.gaps : yield* thinned(queue, backlogs, to, budget);
+    const removed = yield* this.removedIn(queue, backlogs, to, budget);
+    return yield* withRuns(gaps, removed, budget);
+  }
+
+  /** The runs that become gaps because they were removed. */
+  *removedIn(queue: QueueState, backlogs: readonly Backlog[], to: number, budget: Budget): Task<Bounds> {
+    if (this.#state.featureLevel < LevelOf.removedGaps) return [];
+    return yield* removedRuns(this.#state, queue, backlogs, to, budget);
+  }
+
+  #mayHaveGaps({ topic }: QueueState): boolean {
+    return !topic.internal || (isDlqTopic(topic.name) && this.#state.featureLevel >= LevelOf.removedGaps);
+  }
+
   *prepare({ topicId, queueId, to }: Thin, index: number, budget: Budget): Task {
     const queue = this.#state.topics.queue(topicId, queueId);
     if (queue === undefined) return;
 
-    const gaps = yield* thinned(queue, this.backlogsIn(queue), to, budget);
+    const gaps = yield* this.after(queue, this.backlogsIn(queue), to, budget);
     this.#prepared = { index, gaps };
   }
 
@@ -102,9 +123,9 @@ export class GapTable implements LargeStateTable, CommandHandler<typeof GAP_COMM
 
     const queue = this.#state.topics.queue(topicId, queueId);
     if (queue === undefined) return refused('QUEUE_NOT_FOUND');
-    if (queue.topic.internal) return refused('BAD_REQUEST');
+    if (!this.#mayHaveGaps(queue)) return refused('BAD_REQUEST');
 
-    const gaps = prepared ?? atOnce(thinned(queue, this.backlogsIn(queue), to, NO_LIMIT));
+    const gaps = prepared ?? atOnce(this.after(queue, this.backlogsIn(queue), to, NO_LIMIT));
     const newSize = this.#size - queue.gaps.length + gaps.length;
     // The leader plans within the limit. If it is exceeded here, more jobs have been finished since the plan.
     if (newSize > StateLimits.maxGaps) return refused('FENCED');

@@ -1,0 +1,87 @@
+/**
+ * Removed jobs ahead of a group's cursor, and removed dead letters, become gaps from feature level 14 on. Otherwise each
+ * trim would copy them with their backlog, and they would stay on the disks for as long as that does.
+ */
+
+import type { Budget, Task } from '../../../../base/task.ts';
+import { DLQ_TOPIC_PREFIX, isDlqTopic } from '../../../../protocol/names.ts';
+import { placeOf } from '../../../pop/state/pop-queue.ts';
+import type { PopTable } from '../../../pop/state/pop-table.ts';
+import type { Retries } from '../../../retries/state/retries.ts';
+import type { QueueState } from '../../../topics/state/topics.ts';
+import type { Backlog } from '../../backlog/state/backlogs.ts';
+import { Gaps } from './gaps.ts';
+
+export interface Removals {
+  readonly pop: PopTable;
+  readonly retries: Retries;
+}
+
+/** The first offset and the end of each run, ascending. Runs may touch, but do not overlap. */
+export type Bounds = readonly number[];
+
+/** The offsets before `to` that each backlog has removed, or begins behind. */
+export function* removedRuns(
+  { pop, retries }: Removals,
+  queue: QueueState,
+  backlogs: readonly Backlog[],
+  to: number,
+  budget: Budget,
+): Task<Bounds> {
+  const { topic, minOffset, nextOffset } = queue;
+  const owner = isDlqTopic(topic.name) ? topic.name.slice(DLQ_TOPIC_PREFIX.length) : null;
+  const first = backlogs.reduce((least, { from }) => Math.min(least, from), nextOffset);
+  const end = Math.min(to, nextOffset);
+
+  let runs: Bounds = [owner === null ? first : minOffset, end];
+  if (owner !== null) {
+    const letters = yield* retries.removedLetters(owner, budget);
+    runs = yield* common(runs, letters, budget);
+  }
+
+  for (const { group, from } of backlogs) {
+    if (group === owner || runs.length === 0) continue;
+    const passed = [0, from];
+    const removed = pop.removed.of(placeOf(group, queue))?.copy() ?? [];
+    for (let at = 0; at < removed.length; at += 2) {
+      const [runEnd, runStart] = [removed[at] as number, removed[at + 1] as number];
+      if (runEnd > from) passed.push(Math.max(from, runStart), runEnd);
+      if (budget.shouldYield(1)) yield;
+    }
+    runs = yield* common(runs, passed, budget);
+  }
+  return runs;
+}
+
+function* common(a: Bounds, b: Bounds, budget: Budget): Task<Bounds> {
+  const both: number[] = [];
+  for (let i = 0, j = 0; i < a.length && j < b.length; ) {
+    const start = Math.max(a[i] as number, b[j] as number);
+    const end = Math.min(a[i + 1] as number, b[j + 1] as number);
+    if (start < end) both.push(start, end);
+
+    if (end === a[i + 1]) i += 2;
+    else j += 2;
+    if (budget.shouldYield(1)) yield;
+  }
+  return both;
+}
+
+/** The gaps, with these runs added. */
+export function* withRuns(gaps: Gaps, runs: Bounds, budget: Budget): Task<Gaps> {
+  if (runs.length === 0) return gaps;
+
+  const { bounds } = gaps;
+  const all: number[] = [];
+  for (let i = 0, j = 0; i < bounds.length || j < runs.length; ) {
+    const takesGap = (bounds[i] ?? Number.POSITIVE_INFINITY) < (runs[j] ?? Number.POSITIVE_INFINITY);
+    const start = (takesGap ? bounds[i++] : runs[j++]) as number;
+    const end = (takesGap ? bounds[i++] : runs[j++]) as number;
+
+    const lastEnd = all.at(-1) ?? -1;
+    if (start > lastEnd) all.push(start, end);
+    else all[all.length - 1] = Math.max(lastEnd, end);
+    if (budget.shouldYield(1)) yield;
+  }
+  return yield* Gaps.of(Float64Array.from(all), budget);
+}
