@@ -14,7 +14,7 @@ import { clientOf, EVENTS, QUEUE_IDS, Readers } from './readers.ts';
 import { check, forced, planned } from './scenarios.ts';
 import { SITES, type SiteName, TwoSites } from './two-sites.ts';
 
-const WITHOUT_STANDBY = { standbyOf: '' };
+const WITHOUT_STANDBY = { standbyOf: '', isOnlySite: true };
 const READ_MS = 90_000;
 
 class Run {

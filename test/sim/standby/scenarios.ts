@@ -251,7 +251,7 @@ export async function formerSiteReturns(seed: number): Promise<void> {
   await world.pass(1_000);
   // Neither a store that is down nor a deployment ends that.
   world.cutOff.add('east');
-  for (const more of [{}, { standbyOf: '' }]) {
+  for (const more of [{}, { standbyOf: '', isOnlySite: true }]) {
     for (const host of world.hosts('east')) world.kill(host);
     for (const host of world.hosts('east')) world.start(host, more);
     await world.pass(15_000);
