@@ -75,12 +75,11 @@ test('after a backup is restored with raft recover, a consumer that kept running
   };
 
   await group.stopAndBackUp();
-  const replica = await group.start();
+  await group.start();
   // Each reset gives the owner a new token.
   for (let i = 0; i < 30; i++)
     await client.admin().resetOffset('balances', { topic: 'payments', brokerName: 'a', queueId: 0 }, 0);
-  // In a group that was never recovered, no token is above the last index.
-  const lost = Number((await replica.status())?.['lastIndex']);
+  const lost = await tokenOf('before');
 
   await group.stopAndRecover();
   await group.start();
