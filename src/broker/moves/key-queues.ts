@@ -4,7 +4,6 @@ import { configuredQueues, queueOfKeyHash } from '../../client/producing/selecto
 import { findMessageProperty } from '../../protocol/batch-keys.ts';
 import { Property } from '../../protocol/properties.ts';
 import { tagHash } from '../../protocol/tag-hash.ts';
-import { propertyOf } from '../jobs/trace.ts';
 import type { BrokerStateMachine } from '../state/state-machine.ts';
 import type { TopicState } from '../topics/state/topics.ts';
 import type { Layout } from './state/key-moves.ts';
@@ -16,11 +15,11 @@ export type PlacingKey = { readonly orderingKeyHash: number } | { readonly dedup
 export function placingKeyOf(batch: Uint8Array, i: number): PlacingKey | undefined {
   if (findMessageProperty(batch, i, Property.ownQueue) !== null) return undefined;
 
-  const orderingKey = propertyOf(batch, i, Property.shardingKey);
-  if (orderingKey !== undefined) return { orderingKeyHash: tagHash(orderingKey) };
+  const orderingKey = findMessageProperty(batch, i, Property.shardingKey);
+  if (orderingKey !== null) return { orderingKeyHash: tagHash(Buffer.from(orderingKey).toString()) };
 
-  const dedupKey = propertyOf(batch, i, Property.dedupKey);
-  return dedupKey === undefined ? undefined : { dedupKey };
+  const dedupKey = findMessageProperty(batch, i, Property.dedupKey);
+  return dedupKey === null ? undefined : { dedupKey: Buffer.from(dedupKey).toString() };
 }
 
 /** The queues that producers give the keys of a topic, now and before its changes. Use it for one step only. */
