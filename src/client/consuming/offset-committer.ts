@@ -5,6 +5,7 @@ import { MAX_OFFSETS_PER_COMMIT } from '../../protocol/operations/offsets.ts';
 import { Op, type ResponseBody } from '../../protocol/operations.ts';
 import type { ClientCore } from '../client-core.ts';
 import type { ProcessQueue } from './process-queue.ts';
+import { OWNERSHIP } from './send-back.ts';
 
 export interface OffsetCommitterOptions {
   readonly group: string;
@@ -148,11 +149,9 @@ export class OffsetCommitter implements OffsetKeeper {
     queues.forEach((queue, i) => {
       const error = body.errors[i] ?? 0;
       if (error === 0) queue.committedOffset = Math.max(queue.committedOffset, offsets[i] as number);
-      else if (REFUSED.has(errorCodeOf(error)) && !this.#closed) this.#events.ownershipRefused(queue);
+      else if (OWNERSHIP.has(errorCodeOf(error)) && !this.#closed) this.#events.ownershipRefused(queue);
     });
   }
 }
-
-const REFUSED: ReadonlySet<string> = new Set(['NOT_OWNER', 'FENCED', 'UNKNOWN_MEMBER']);
 
 const isLasting = ({ code, causes }: LedgerError): boolean => code === 'TOO_MANY' || causes.some(isLasting);
