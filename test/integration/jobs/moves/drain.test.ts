@@ -27,7 +27,7 @@ test('an undo brings back the queues that the drain has moved, and no others', (
     expect(await queue.schedules()).toMatchObject([{ brokerName: 'a' }]);
   }));
 
-test('a drain takes the delayed jobs of a job queue along, and a removal waits for those of a spread one unless they are cancelled', () =>
+test('a drain takes the delayed jobs of a job queue along, and a removal also those of a spread one that have no key', () =>
   inLab(async ({ queue, create, topics, delayed }) => {
     const spread = await create('spread');
     const staying = await spread.add('x', { delayMs: DAY_MS });
@@ -36,10 +36,21 @@ test('a drain takes the delayed jobs of a job queue along, and a removal waits f
 
     await topics.drain('a');
     expect((await delayed())[0]).toBe(1);
-    await expect(topics.remove('a', false)).rejects.toThrow('delayed in spread');
-    await spread.remove(staying);
     await topics.remove('a', false);
     expect(await queue.state(job)).toMatchObject({ state: 'delayed' });
+    expect(await spread.state(staying)).toMatchObject({ state: 'delayed' });
+  }));
+
+test('a job queue has moved completely if the drain is then refused for another topic', () =>
+  inLab(async ({ app, queue, topics, delayed }) => {
+    await queue.add('x', { delayMs: DAY_MS });
+    await app.admin().createTopic('orders', { queues: 1 }, ['a', 'b']);
+    const producer = app.transactionProducer({ group: 'shop', checkLocalTransaction: () => 'unknown' });
+    await producer.sendInTransaction({ topic: 'orders', orderingKey: 'k', body: '' }, () => 'unknown');
+
+    await expect(topics.drain('a')).rejects.toMatchObject({ code: 'IN_PROGRESS' });
+    const [left, ...others] = await delayed();
+    expect([left, others.toSorted((a, b) => a - b)]).toEqual([0, [0, 1]]);
   }));
 
 test('a forced removal saves the delayed jobs of a job queue', () =>
