@@ -10,7 +10,7 @@ import { Scrub } from '../../../src/replica/repair/scrub.ts';
 import { GroupPeers } from '../../../src/server/cluster/group-peers.ts';
 import { startBroker } from '../broker-process.ts';
 import { RING } from '../ring-rot.ts';
-import { type AnyMethod, type Canary, MANY_SNAPSHOTS, nothing, patch } from './canary.ts';
+import { type AnyMethod, type Canary, MANY_SNAPSHOTS, nothing, patch, together } from './canary.ts';
 
 /** A disk that reports a log write as complete when it begins. */
 function hastyDisk(io: Io): Io {
@@ -170,7 +170,19 @@ export const DISK_CANARIES: readonly Canary[] = [
     breaks: 'a replica that may have lost what it acknowledged does not decide by what is left',
     caughtBy: ['state differs', 'readers disagree', 'lost', 'not identical', 'LogDiverged'],
     faults: ['lostEnd'],
-    plant: () => patch(WriteRecorder, 'open', () => async () => null),
+    plant: () =>
+      together(
+        patch(WriteRecorder, 'open', () => async () => null),
+        patch(
+          HardStateFile.prototype,
+          'load',
+          (original) =>
+            function (this: HardStateFile) {
+              const stored = original.call(this) as StoredHardState | null;
+              return stored && { ...stored, recordsWrites: false };
+            },
+        ),
+      ),
   },
   {
     name: 'old bytes in a reused file count as log',
