@@ -22,6 +22,7 @@ beforeAll(async () => {
   endpoint = cluster.endpoints.join();
   client = stack.use(new LedgerClient({ endpoints: cluster.endpoints, logger: false }));
   for (const topic of ['mails', 'orders']) await client.admin().createTopic(topic, { queues: 1 });
+  await client.jobs('hooks').create();
   const handler = (): Promise<void> => Promise.reject(new NonRetryableError('no address'));
   await client.popConsumer({ group: 'mailer', topic: 'mails', handler, onError: () => undefined }).start();
   ({ url } = stack.adopt(await openDashboard(cluster.brokers, 0), (dashboard) => dashboard.close()));

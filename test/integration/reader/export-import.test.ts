@@ -45,6 +45,24 @@ test(
   },
 );
 
+test('a removed job is in no export of a cluster or a directory, and in no salvage', SLOW, async () => {
+  await create('erased');
+  const queue = broker.client.jobs('erased');
+  await queue.addMany(['al', 'ann', 'bob'].map((body) => ({ body, keys: [body] })));
+  await queue.removeAll({ key: 'ann' });
+
+  const dir = broker.path('data');
+  const commands = [
+    ['message', 'export', 'erased'],
+    ['message', 'export', 'erased', '--from', dir],
+    ['log', 'salvage', dir, '--topic', 'erased'],
+  ];
+  for (const command of commands) {
+    const bodies = async (): Promise<unknown> => linesIn((await broker.cli(...command)).stdout).map(({ body }) => body);
+    await expect.poll(bodies, { timeout: 20_000, message: command.join(' ') }).toEqual(['al', 'bob']);
+  }
+});
+
 test(
   'export and import keep every field and byte, and a directory gives the same lines as its cluster',
   SLOW,
