@@ -207,6 +207,16 @@ describe.each(Object.entries(LIVES))('a job that %s', (_, life) => {
   );
 });
 
+test('a job that was removed before its group has an offset cannot be read', () =>
+  inQueue(async (scene) => {
+    const admin = scene.client.admin();
+    const { msgId } = await scene.client.producer().send({ topic: 'hooks', body: 'ann', keys: ['customer'] });
+    await admin.limitGroup('hooks', 'hooks', { concurrency: 1 });
+
+    expect(await admin.removeJob('hooks', 'hooks', msgId)).toBe(true);
+    expect(await readable(scene, [msgId])).toEqual([]);
+  }));
+
 test('a removed job stays readable while another group has it, but not through its own queue', () =>
   inQueue(async (scene) => {
     const { client, queue } = scene;

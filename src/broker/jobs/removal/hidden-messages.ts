@@ -39,19 +39,20 @@ function removedLetters({ retries }: BrokerStateMachine, { topic }: QueueState):
 /** A removal is for one group. While another one has not removed the message, it is still a message of the topic. */
 function removedJobs({ groups, pop }: BrokerStateMachine, queue: QueueState): HiddenMessages | undefined {
   const { removed, skipped } = pop;
-  if (removed.size === 0 && skipped.maybeRemoved.size === 0) return undefined;
+  const { topic, queueId } = queue;
+  const removers = new Set([removed, skipped.maybeRemoved].flatMap((table) => table.groupsIn(topic.id, queueId)));
+  if (removers.size === 0) return undefined;
 
-  const key = queueKey(queue.topic.id, queue.queueId);
-  const tests: ((offset: number) => boolean)[] = [];
-  for (const { name, offsets } of groups.consumersOf(queue.topic)) {
-    if (!offsets.has(key)) continue;
-    const place = placeOf(name, queue);
+  const key = queueKey(topic.id, queueId);
+  if (groups.consumersOf(topic).some(({ name, offsets }) => offsets.has(key) && !removers.has(name))) return undefined;
+
+  const tests = Array.from(removers, (group) => {
+    const place = placeOf(group, queue);
     const certain = removed.of(place);
     const possible = skipped.maybeRemoved.of(place);
-    if (certain === undefined && possible === undefined) return undefined;
-    tests.push((offset) => certain?.has(offset) || (possible?.has(offset) === true && pop.hasEnded(place, offset)));
-  }
-  return tests.length === 0 ? undefined : byOffset((offset) => tests.every((isRemoved) => isRemoved(offset)));
+    return (offset: number) => certain?.has(offset) || (possible?.has(offset) && pop.hasEnded(place, offset));
+  });
+  return byOffset((offset) => tests.every((isRemoved) => isRemoved(offset)));
 }
 
 const byOffset = (has: (offset: number) => boolean): HiddenMessages => ({ hasUnit: () => false, has });

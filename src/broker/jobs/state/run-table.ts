@@ -48,6 +48,14 @@ export class RunTable implements LargeStateTable {
     return this.of(place)?.has(offset) === true;
   }
 
+  /** The groups that have offsets in a queue. */
+  groupsIn(topicId: number, queueId: number): string[] {
+    const groups: string[] = [];
+    for (const row of this.#rows.values())
+      if (row.topicId === topicId && row.queueId === queueId) groups.push(row.group);
+    return groups;
+  }
+
   /** Number of the offsets, or of the runs, in one topic. */
   countIn(topicId: number, unit: 'size' | 'runCount'): number {
     let count = 0;
