@@ -46,6 +46,7 @@ export class SimDisk {
   /** Files that do not count towards the capacity. */
   takesNoSpace = (_path: string): boolean => false;
   watcher: DiskWatcher | null = null;
+  onWrite: ((path: string, sizeBytes: number) => void) | null = null;
   /** Whether stored bytes were ever changed, cut off or made unreadable on purpose. */
   wasDamaged = false;
   /** Memory lent to the process that has the disk mounted. */
@@ -251,6 +252,7 @@ export class SimDisk {
         throw new DiskError('ENOSPC', 'write', path);
       }
       this.#scheduler.trace.mixBytes(bytes);
+      this.onWrite?.(path, bytes.length);
       if (durable) {
         inode.writeDurable(bytes, position);
         this.watcher?.durable(this, path, bytes, position);

@@ -39,6 +39,8 @@ const EVENTS_PER_TURN = 4096;
 export class SimScheduler {
   /** More events than this at one instant are a busy loop, in which simulated time would never advance. */
   maxEventsAtOnce = 100_000;
+  /** Called after each event and its microtasks, for measurements. */
+  afterEvent: ((owner: Owner | null) => void) | null = null;
   readonly prng: Prng;
   readonly trace: Trace;
   #nowUs = 0;
@@ -167,6 +169,7 @@ export class SimScheduler {
       else owner.failed(error);
     }
     drainMicrotasks();
+    this.afterEvent?.(owner);
     return !(owner === null && stop());
   }
 

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { rushStandby } from '../../sim/canaries/full-disks.ts';
+import { quietWeeks } from '../../sim/full-disks/quiet-weeks.ts';
 import {
   fillDisks,
   IMPORTS,
@@ -16,6 +17,11 @@ import { seedsFrom, seedsOr } from '../../tools/seeds/chosen.ts';
 const SEEDS = Number(process.env['LEDGERMQ_DISK_SEEDS'] ?? KINDS);
 
 test.each(seedsOr(seedsFrom(1, SEEDS)))('seed %i: a full disk is never final', (seed) => fillDisks(seed));
+
+test.each(seedsOr(seedsFrom(1, 4)))(
+  'seed %i: in quiet weeks, finished messages leave the disks, and the others stay',
+  (seed) => quietWeeks(seed),
+);
 
 test.each([
   ['dead', 'batch', 0],

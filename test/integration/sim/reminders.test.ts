@@ -4,6 +4,7 @@ import type { Io } from '../../../src/io/io.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import type { Server } from '../../../src/server.ts';
 import { ArchiveWorld } from '../../sim/archived-group.ts';
+import { FULL_REMINDERS, quietMonth } from '../../sim/quiet-month.ts';
 import { planned, untilEqual } from '../../sim/standby/scenarios.ts';
 import { TwoSites } from '../../sim/standby/two-sites.ts';
 import { twoYears } from '../../sim/two-years.ts';
@@ -19,6 +20,20 @@ test.each(seedsOr([1]))(
   'seed %i: reminders wait through two years of trims, most are replaced, and the others run once and on time',
   (seed) => twoYears(seed, REMINDERS),
   Math.max(240_000, 30 * REMINDERS),
+);
+
+test.each(seedsOr([1]))(
+  'seed %i: a quiet month writes at most ten times the size of the reminders, in short turns',
+  async (seed) => {
+    const { writtenTimes, longestTurnMs } = await quietMonth(
+      seed,
+      FULL_REMINDERS / (REMINDERS < FULL_REMINDERS ? 32 : 1),
+    );
+    expect(writtenTimes).toBeLessThanOrEqual(10);
+    // The bound of a leader. Processor time does not depend on the machine's other work.
+    expect(longestTurnMs).toBeLessThanOrEqual(100);
+  },
+  Math.max(240_000, 10 * REMINDERS),
 );
 
 /** Before an incident, three reminders exist only as copies, and a fourth was removed from their batch. */

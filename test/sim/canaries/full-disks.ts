@@ -1,4 +1,5 @@
 import { LogWriter } from '../../../src/archive/restore/log-writer.ts';
+import type { Task } from '../../../src/base/task.ts';
 import { OffsetRuns } from '../../../src/broker/pop/state/offset-runs.ts';
 import { Slicer } from '../../../src/broker/pull/slices.ts';
 import { CopyCosts, type Survey } from '../../../src/broker/retention/backlog/copy-costs.ts';
@@ -8,10 +9,14 @@ import { DiskGuard } from '../../../src/broker/retention/disk-guard.ts';
 import { GapPlanner, NO_PLANNED_GAPS } from '../../../src/broker/retention/gaps/planner.ts';
 import { GapTable } from '../../../src/broker/retention/gaps/state/gap-table.ts';
 import type { Cost } from '../../../src/broker/retention/plan.ts';
+import { EarlyEnds } from '../../../src/broker/retention/state/early-ends.ts';
 import { TrimCosts } from '../../../src/broker/retention/trim-costs.ts';
 import type { PlainCommand } from '../../../src/broker/state/commands.ts';
+import { Ring } from '../../../src/log/recovery/ring.ts';
+import { Replica } from '../../../src/replica/replica.ts';
 import { Snapshots } from '../../../src/replica/snapshots/snapshots.ts';
 import { FollowedLog } from '../../../src/standby/following/followed-log.ts';
+import { quietWeeks } from '../full-disks/quiet-weeks.ts';
 import { SEGMENT_BYTES } from '../full-disks/replica.ts';
 import { fillDisks, keepEveryState, keepWithinRule, workInReserve } from '../full-disks/scenario.ts';
 import { type Canary, patch, patchGetter, together } from './canary.ts';
@@ -36,6 +41,19 @@ export const rushStandby = (): (() => void) =>
     patch(LogWriter.prototype, 'durable', () => () => Promise.resolve()),
     patch(Snapshots.prototype, 'leaderBeginsAt', () => () => {}),
   );
+
+const erasing = (name: string, plant: Canary['plant']): Canary => ({
+  name,
+  breaks: 'a finished or removed message leaves the disks within 7 days',
+  caughtBy: ['not erased'],
+  scenario: quietWeeks,
+  plant,
+});
+
+function* noRuns(): Task<number[]> {
+  yield;
+  return [];
+}
 
 export const FULL_DISK_CANARIES: readonly Canary[] = [
   {
@@ -109,6 +127,29 @@ export const FULL_DISK_CANARIES: readonly Canary[] = [
     caughtBy: ['full for good'],
     scenario: (seed) => keepWithinRule(seed, 1, { hasStandby: true, isSlow: false }),
     plant: rushStandby,
+  },
+  erasing('segments never end', () => patch(Replica.prototype, 'endSegment', () => () => false)),
+  erasing('a trim must always pay', () =>
+    patch(
+      DiskGuard.prototype,
+      'check',
+      (original) =>
+        async function (this: DiskGuard) {
+          const pressure: unknown = await original.call(this);
+          // The allowance of an overdue trim is a share of this.
+          this.smallestBytes = 0;
+          return pressure;
+        },
+    ),
+  ),
+  erasing('the ring keeps its copies', () => patch(Ring.prototype, 'eraseCopiesBefore', () => () => Promise.resolve())),
+  erasing('removed jobs are copied with their backlog', () => patch(GapTable.prototype, 'removedIn', () => noRuns)),
+  {
+    name: 'retentionBytes counts unused tails',
+    breaks: 'a quiet log keeps its backlog',
+    caughtBy: ['backlog deleted'],
+    scenario: quietWeeks,
+    plant: () => patch(EarlyEnds.prototype, 'bytesBetween', () => (from: number, to: number) => to - from),
   },
   {
     name: 'no gaps are made',

@@ -2,11 +2,12 @@ import type { BrokerStateMachine } from '../../../src/broker/state/state-machine
 import type { BrokerConfig } from '../../../src/config.ts';
 import type { Io } from '../../../src/io/io.ts';
 import { indexFileSizesFor } from '../../../src/log/indexes/index-files.ts';
+import { Replica } from '../../../src/replica/replica.ts';
 import { statusOf } from '../../../src/server/monitoring/health.ts';
 import { Retired, Server } from '../../../src/server.ts';
 import type { ReplicaReport } from '../../../src/standby/report.ts';
 import { simulatedOptions } from '../broker-process.ts';
-import type { SimProcess } from '../process.ts';
+import type { Death, SimProcess } from '../process.ts';
 import { RING } from '../ring-rot.ts';
 import { KEYS, type SimStore } from '../store.ts';
 
@@ -39,6 +40,21 @@ export class SmallReplica {
     return this.#server?.replica?.status().role === 'leader';
   }
 
+  get term(): number {
+    return this.#server?.replica?.role().term ?? 0;
+  }
+
+  /** Calls back whenever this life of the replica ends a segment as a leader. */
+  onEnding(callback: () => void): void {
+    const replica = this.#server?.replica;
+    if (!replica) return;
+    replica.endSegment = (): boolean => {
+      const isEnded = Replica.prototype.endSegment.call(replica);
+      if (isEnded) callback();
+      return isEnded;
+    };
+  }
+
   /** null for a standby replica. */
   get state(): BrokerStateMachine | null {
     return this.#server?.stateMachine ?? null;
@@ -57,9 +73,9 @@ export class SmallReplica {
     this.process.start((io) => void this.#run(io, onState).catch(this.#fail));
   }
 
-  kill(): void {
+  kill(death: Death = 'kill'): void {
     this.#server = null;
-    this.process.kill('kill');
+    this.process.kill(death);
   }
 
   async #run(io: Io, onState: (state: BrokerStateMachine) => void): Promise<never> {

@@ -11,7 +11,8 @@
  * retention. A third kind checks the same rule for every state in which a message must be kept, and for every way to
  * send it (`kept.ts`).
  *
- * Half of all seeds have a standby with equal disks (`standby.ts`).
+ * Half of all seeds have a standby with equal disks (`standby.ts`). `quiet-weeks.ts` checks the opposite: what leaves
+ * disks that never fill.
  */
 
 import type { LedgerClient } from '../../../src/client/ledger-client.ts';
@@ -139,6 +140,16 @@ class Run {
       if (load === 'reminders') this.owed.reminders.add(sent.msgId);
     }
     while (load === 'letters' && (await insist(io, () => client.admin().lag(topic))) > 0) await sleep(io, 200);
+  }
+
+  /** Sends so many bytes to a topic that nobody reads. No operator ever deletes them. */
+  async publish(client: LedgerClient, io: Io, bytes: number): Promise<void> {
+    if (bytes === 0) return;
+    await insist(io, () => client.admin().createTopic('unread', { queues: 1 }));
+    const producer = producerOf(client);
+    await this.#sendLarge(client, io, bytes / LARGE_BYTES, producer, async (body) => {
+      await producer.send({ topic: 'unread', body });
+    });
   }
 
   async #peak(client: LedgerClient): Promise<void> {
@@ -378,8 +389,10 @@ export function keepWithinRule(seed: number, line: number, chosen: Chosen = {}):
     const { isSlow = prng.chance(0.7), hasHooks = prng.chance(0.6) } = chosen;
     const run = new Run(group, prng.fork(), isSlow ? 'slow' : 'fast', hasHooks);
     const invoiceBytes = prng.pick([0, 0.1]) * keptBytes;
+    const unreadBytes = prng.pick([0, 0.5]) * SEGMENT_BYTES;
     await setUp(group, run);
     await group.act('invoices', PHASE_MS, (client, io) => run.invoice(client, io, invoiceBytes));
+    await group.act('unread events', PHASE_MS, (client, io) => run.publish(client, io, unreadBytes));
     await group.act('the import', PHASE_MS, (client, io) =>
       run.keep(client, io, keptBytes - invoiceBytes, chosen.import),
     );
@@ -444,6 +457,8 @@ async function overfill(seed: number, hasStandby: boolean, chosen?: readonly Loa
   const invoiceBytes = chosen === undefined ? prng.pick([0, 0.25, 3]) * SEGMENT_BYTES : 0;
   await setUp(group, run);
   await group.act('invoices', PHASE_MS, (client, io) => run.invoice(client, io, invoiceBytes));
+  const unreadBytes = chosen === undefined ? prng.pick([0, 0.5, 3]) * SEGMENT_BYTES : 0;
+  await group.act('unread events', PHASE_MS, (client, io) => run.publish(client, io, unreadBytes));
   for (const load of loads) await group.act(load, PHASE_MS, (client, io) => run.load(client, io, load));
   if (prng.chance(0.5)) group.restartLeader();
   group.pauseStandby();

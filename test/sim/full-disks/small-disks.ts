@@ -6,7 +6,7 @@ import { AccountChecker } from '../checkers/account.ts';
 import { Violation } from '../checkers/violation.ts';
 import { SimDisk } from '../disk.ts';
 import { SimNet } from '../net.ts';
-import { SimProcess } from '../process.ts';
+import { SimProcess, WALL_EPOCH_MS } from '../process.ts';
 import { EventKind, SimScheduler } from '../scheduler.ts';
 import { SimStore } from '../store.ts';
 import { SEGMENT_BYTES, SmallReplica } from './replica.ts';
@@ -15,6 +15,11 @@ import { SITES, Standby } from './standby.ts';
 const PORT = 7460;
 const POLL_MS = 100;
 const STANDBY_MS = 300_000;
+/** An ending is written, its snapshot saved, and its segment compressed within these times. */
+const ENDING_US = [2_000, 10_000, 100_000];
+/** A standby follows within this time. */
+const STANDBY_ENDING_US = 2_000_000;
+const REST_MS = 2_200;
 
 /**
  * A broker group whose disks have room for a few segments. No replica may end, and every trim is checked against the
@@ -29,13 +34,17 @@ export class SmallDisks {
   readonly #account: AccountChecker;
   /** By index: the number of gaps after that entry, at the replica that applied it first. */
   readonly #gaps: number[] = [];
+  readonly #settings: Partial<BrokerConfig>;
   #processes = 0;
+  #crashesAtEnding = false;
+  crashedEndings = 0;
 
   /**
    * @param volumes for each replica, in segments
    * @param hasStandby its replicas get the median volume, which retention goes by
    */
-  constructor(seed: number, volumes: readonly number[], hasStandby = false) {
+  constructor(seed: number, volumes: readonly number[], hasStandby = false, settings: Partial<BrokerConfig> = {}) {
+    this.#settings = settings;
     this.#scheduler = new SimScheduler(seed);
     this.#net = new SimNet(this.#scheduler);
     this.#account = new AccountChecker((violation) => this.#scheduler.fail(violation));
@@ -61,14 +70,34 @@ export class SmallDisks {
         flags: { ...address, clusterId, replicas, dataDir: '/data', logLevel: 'silent' },
       });
       const process = this.#process(address.host, (volumes[at] as number) * SEGMENT_BYTES);
-      return new SmallReplica(process, { ...config, archiveIntervalMs: 1_000, ...more }, store, (error) =>
-        this.#scheduler.fail(error),
+      return new SmallReplica(
+        process,
+        { ...config, archiveIntervalMs: 1_000, ...this.#settings, ...more },
+        store,
+        (error) => this.#scheduler.fail(error),
       );
     });
   }
 
   get #leader(): SmallReplica | undefined {
     return this.#members.find(({ isLeader }) => isLeader);
+  }
+
+  /** Of both sites. */
+  get #replicas(): readonly SmallReplica[] {
+    return [...this.#members, ...(this.#standby?.replicas ?? [])];
+  }
+
+  get hasStandby(): boolean {
+    return this.#standby !== null;
+  }
+
+  get disks(): SimDisk[] {
+    return this.#replicas.map(({ process }) => process.disk);
+  }
+
+  get wallMs(): number {
+    return WALL_EPOCH_MS + this.#scheduler.nowUs / 1000;
   }
 
   get leaderEndpoint(): string {
@@ -90,8 +119,7 @@ export class SmallDisks {
 
   /** Free segments of each disk, for a failure's message. */
   get space(): string {
-    const replicas = [...this.#members, ...(this.#standby?.replicas ?? [])];
-    return `free segments: ${replicas.map(({ freeSegments }) => freeSegments.toFixed(2)).join(', ')}`;
+    return `free segments: ${this.#replicas.map(({ freeSegments }) => freeSegments.toFixed(2)).join(', ')}`;
   }
 
   /**
@@ -195,9 +223,48 @@ export class SmallDisks {
 
   /** Both clocks of a suspended process advance, and its idle timers cost nothing. */
   async skip(ms: number): Promise<void> {
-    for (const { process } of this.#members) process.pause();
+    for (const { process } of this.#replicas) process.pause();
+    await this.pass(ms);
+    for (const { process } of this.#replicas) process.resume();
+  }
+
+  async pass(ms: number): Promise<void> {
     await this.#scheduler.run(this.#scheduler.nowUs + ms * 1000);
-    for (const { process } of this.#members) process.resume();
+  }
+
+  /** Some replicas lose their power during their part of it, and start again. */
+  crashAtNextEnding(): void {
+    const { prng } = this.#scheduler;
+    const crash = (replica: SmallReplica): void => {
+      if (!replica.process.alive || replica.process.paused) return;
+      replica.kill('power');
+      this.#start(replica);
+    };
+
+    this.#crashesAtEnding = true;
+    for (const member of this.#members) {
+      member.onEnding(() => {
+        if (!this.#crashesAtEnding) return;
+        this.#crashesAtEnding = false;
+        this.crashedEndings++;
+
+        const victims = prng.shuffle([...this.#members]).slice(0, prng.between(1, this.#members.length));
+        for (const victim of victims) this.soon(prng.pick(ENDING_US), () => crash(victim));
+        for (const replica of this.#standby?.replicas ?? []) this.soon(STANDBY_ENDING_US, () => crash(replica));
+      });
+    }
+  }
+
+  /** Waits until a leader has served for two checks of retention, in which the log's segments have not changed. */
+  untilRetentionRests(limitMs: number): Promise<void> {
+    let last = { key: '', sinceUs: 0 };
+    return this.until('retention rests', limitMs, () => {
+      const { nowUs } = this.#scheduler;
+      const state = this.#leader?.state;
+      const key = state ? `${this.#leader?.term} ${state.startPosition()} ${state.segments.bases.length}` : '';
+      if (key === '' || key !== last.key) last = { key, sinceUs: nowUs };
+      return nowUs - last.sinceUs >= REST_MS * 1000;
+    });
   }
 
   #process(name: string, diskBytes?: number): SimProcess {
