@@ -140,6 +140,9 @@ test.each([false, true])('reminders are replaced after each change; with an orde
       const added = await queue.addMany(reminders.map((reminder) => ({ ...reminder, replace: true })));
       const { jobs } = await queue.list({ state: 'delayed' });
       expect(jobs.map(({ msgId }) => msgId).sort(), change.name).toEqual(added.map(({ msgId }) => msgId).sort());
+
+      const holders = (await queue.addMany(reminders)).map(({ duplicateOf }) => duplicateOf);
+      expect(holders, change.name).toEqual(added.map(({ msgId }) => msgId));
     }
   }),
 );
