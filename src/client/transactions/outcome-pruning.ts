@@ -1,3 +1,4 @@
+import { MAX_LISTED_HALF_MESSAGES } from '../../protocol/operations/transactions.ts';
 import { Op } from '../../protocol/operations.ts';
 import type { ClientCore } from '../client-core.ts';
 import type { OutcomeStore } from './outcome-store.ts';
@@ -13,19 +14,27 @@ const MARGIN_MS = DAY_MS;
 export const SURELY_RETAINED_MS = RETAIN_MS - MARGIN_MS;
 const PRUNED_AT_ONCE = 1_000;
 
+type PrunedStore = Pick<OutcomeStore<unknown>, 'prune' | 'has'>;
+
+interface OpenTransaction {
+  readonly ageMs: number;
+  /** Missing if it stands for transactions that the broker has not listed. */
+  readonly msgId?: string;
+}
+
 /**
- * Deletes the outcomes that are a week old, and older than every open transaction. Those of all producer groups count,
- * because groups can share a table. While a broker group does not answer, nothing is deleted.
+ * Deletes the outcomes that are a week old, and older than every open transaction with a commit in the store. Those of
+ * all producer groups count, because groups can share a table. While a broker group does not answer, nothing is deleted.
  */
 export async function pruneOutcomes(
   core: ClientCore,
-  store: Pick<OutcomeStore<unknown>, 'prune'>,
-  producer: { readonly group: string; readonly closed: boolean },
+  store: PrunedStore,
+  producer: { readonly closed: boolean },
 ): Promise<void> {
-  const openMs = await oldestOpenMs(core, producer.group).catch(() => null);
-  if (openMs === null) return;
+  const open = await oldTransactions(core).catch(() => null);
+  if (open === null) return;
 
-  const olderThanMs = Math.max(RETAIN_MS, openMs + MARGIN_MS);
+  const olderThanMs = Math.max(RETAIN_MS, (await oldestCommitMs(store, open)) + MARGIN_MS);
   while (!producer.closed) {
     if ((await store.prune(olderThanMs, PRUNED_AT_ONCE)) !== PRUNED_AT_ONCE) break;
     // The pause lets the event loop run between the batches of a synchronous store.
@@ -33,12 +42,30 @@ export async function pruneOutcomes(
   }
 }
 
-/** @returns the age of the oldest half message in the cluster; 0 if there is none */
-async function oldestOpenMs(core: ClientCore, producerGroup: string): Promise<number> {
-  const ageIn = async (brokerName: string): Promise<number> => {
-    const { body } = await core.askLeader(brokerName, Op.transactionList, { producerGroup, after: -1, limit: 1 });
-    return body.logTimeMs - (body.oldestStoredMs ?? body.logTimeMs);
-  };
+/** @returns the age of the first transaction that may have a commit in the store; 0 if there is none */
+async function oldestCommitMs(store: PrunedStore, open: readonly OpenTransaction[]): Promise<number> {
+  for (const { ageMs, msgId } of open)
+    if (msgId === undefined || store.has === undefined || (await store.has(msgId, 'commit'))) return ageMs;
+  return 0;
+}
+
+/** The cluster's open transactions whose outcomes are about to be pruned, oldest first. */
+async function oldTransactions(core: ClientCore): Promise<OpenTransaction[]> {
   const brokerNames = await core.router.findBrokerNames(core.requestTimeoutMs);
-  return Math.max(0, ...(await Promise.all(brokerNames.map(ageIn))));
+  const open = await Promise.all(brokerNames.map((brokerName) => oldTransactionsIn(core, brokerName)));
+  return open.flat().sort((a, b) => b.ageMs - a.ageMs);
+}
+
+async function oldTransactionsIn(core: ClientCore, brokerName: string): Promise<OpenTransaction[]> {
+  const list = async (limit: number) =>
+    (await core.askLeader(brokerName, Op.transactionList, { producerGroup: '', after: -1, limit })).body;
+  const { logTimeMs, oldestStoredMs = logTimeMs } = await list(1);
+  if (logTimeMs - oldestStoredMs < SURELY_RETAINED_MS) return [];
+
+  const { halves, total } = await list(MAX_LISTED_HALF_MESSAGES);
+  // There are too many, or this user does not see their topics.
+  if (halves.length < total) return [{ ageMs: logTimeMs - oldestStoredMs }];
+  return halves
+    .map(({ messageId, storedMs }) => ({ msgId: messageId, ageMs: logTimeMs - storedMs }))
+    .filter(({ ageMs }) => ageMs >= SURELY_RETAINED_MS);
 }

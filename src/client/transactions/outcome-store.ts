@@ -40,7 +40,7 @@ export interface OutcomeStore<Tx> {
    * @param ahead see passes()
    */
   statement?(msgId: string, ahead?: readonly string[]): string;
-  /** For sendInOwnTransaction(): whether this outcome is recorded. */
+  /** For sendInOwnTransaction() and pruning: whether this outcome is recorded. */
   has?(msgId: string, outcome: 'commit' | 'rollback'): Promise<boolean>;
   /**
    * With this method, the messages of an ordering key keep the database's order. Asynchronous work must then have its
@@ -53,8 +53,8 @@ export interface OutcomeStore<Tx> {
 export const OUTCOMES_TABLE = 'ledgermq_outcomes';
 
 /**
- * The id of the row whose time is that of the table's creation. It is pruned like an outcome, when no message that
- * is older than the table is still open.
+ * The id of the row whose time is that of the table's creation. It is pruned like an outcome. By then, a missing
+ * commit of an older message is left to an operator anyway.
  */
 export const CREATION_ID = 'table created';
 

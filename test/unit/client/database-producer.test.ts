@@ -8,13 +8,17 @@ import { ScriptedGroup } from '../../tools/support/scripted-broker.ts';
 const DAY_MS = 24 * 3_600_000;
 const NOW_MS = 100 * DAY_MS;
 
-/** Sends one message with an ordering key. @param answers by operation; others get an empty body */
+/**
+ * Sends one message with an ordering key. The database has committed the message `committed` before.
+ * @param answers by operation; others get an empty body
+ */
 async function sendWith(answers: Readonly<Record<number, object | ErrorCode>>) {
   const group = new ScriptedGroup();
   const all: typeof answers = { [Op.transactionEnd]: { offset: 7 }, [Op.transactionList]: 'NOT_READY', ...answers };
   group.transactions = ({ op }) => all[op] ?? {};
   using database = new DatabaseSync(':memory:');
   const store = new SqliteOutcomes(database, { clock: group.clock });
+  database.exec(store.statement('committed'));
   const prune = vi.spyOn(store, 'prune');
   const work = vi.fn(() => undefined);
 
@@ -38,13 +42,20 @@ test.each([
   expect(await sendWith({ [Op.transactionJoin]: refusal })).toMatchObject({ end, runs });
 });
 
-test.each([
-  ['a week', {}, [7]],
-  ['a week beside a young transaction', { oldestStoredMs: NOW_MS - DAY_MS }, [7]],
-  ['a day longer than the oldest open transaction', { oldestStoredMs: NOW_MS - 30 * DAY_MS }, [31]],
-])('outcomes stay for %s', async (_, oldest, prunedDays) => {
-  const list = { halves: [], total: 0, logTimeMs: NOW_MS, ...oldest };
-  expect(await sendWith({ [Op.transactionList]: list })).toMatchObject({ prunedDays });
+test.each<[string, Record<string, number>, number, number]>([
+  ['a week', {}, 0, 7],
+  ['a week beside a young transaction', { committed: 1 }, 0, 7],
+  ['a week beside an old transaction that has no commit in this table', { foreign: 40 }, 0, 7],
+  ['a day longer than the oldest open transaction with a commit', { foreign: 40, committed: 30 }, 0, 31],
+  ['a day longer than the oldest of all, if one is not listed', { foreign: 40 }, 1, 41],
+])('outcomes stay for %s', async (_, daysOpen, unlisted, days) => {
+  const halves = Object.entries(daysOpen).map(([messageId, age], transaction) => ({
+    ...{ transaction, messageId, producerGroup: 'other', topic: 't', queueId: 0, nextCheckMs: NOW_MS, checks: 1 },
+    storedMs: NOW_MS - age * DAY_MS,
+  }));
+  const oldest = halves[0] === undefined ? {} : { oldestStoredMs: halves[0].storedMs };
+  const list = { halves, total: halves.length + unlisted, logTimeMs: NOW_MS, ...oldest };
+  expect(await sendWith({ [Op.transactionList]: list })).toMatchObject({ prunedDays: [days] });
 });
 
 test('no outcome is pruned while a broker group does not say what is open', async () => {
