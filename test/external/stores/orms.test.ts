@@ -138,6 +138,16 @@ describe.each(['Drizzle', 'Knex', 'Kysely', 'TypeORM', 'Prisma'])('%s', (name) =
     await expectInBoth(topic, [5]);
   });
 
+  test('runs a statement that notes the uncommitted messages ahead of its own', async () => {
+    const [committed, open, own] = [`${name}-committed`, `${name}-open`, `${name}-own`];
+    await store.commit(committed, () => {});
+    await library.transaction((tx) => library.run(tx, store.statement(own, [committed, open])));
+    expect([await store.has(own, 'commit'), await store.passes(own)]).toEqual([
+      true,
+      [{ passing: own, passed: [open] }],
+    ]);
+  });
+
   test.each(name === 'Prisma' ? [] : ['sendInTransaction()'])(
     'sends it although the library commits the transaction of %s',
     async () => {
