@@ -12,7 +12,7 @@ export interface Setup {
    * Tells handlers that something has happened, such as the repair of a job's cause of failure. All processes share the
    * flags.
    */
-  readonly flags: { add(name: string): void; has(name: string): boolean };
+  readonly flags: { add(name: string): void; delete(name: string): void; has(name: string): boolean };
   /** For real processes, which may have to wait for a core. Simulated ones have the defaults. */
   readonly timeouts?: {
     readonly producer: Pick<ProducerOptions, 'deliveryTimeoutMs'>;

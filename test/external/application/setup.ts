@@ -1,4 +1,4 @@
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { LedgerClient } from '../../../src/index.ts';
@@ -18,6 +18,7 @@ export class RealSetup implements Setup {
   readonly timeouts = { producer: { deliveryTimeoutMs: PATIENCE_MS }, worker: { releaseTimeoutMs: 40_000 } };
   readonly flags = {
     add: (name: string) => writeFileSync(this.path(`flags/${name}`), ''),
+    delete: (name: string) => rmSync(this.path(`flags/${name}`), { force: true }),
     has: (name: string) => existsSync(this.path(`flags/${name}`)),
   };
 

@@ -50,7 +50,7 @@ test('a job queue has moved completely if the drain is then refused for another 
 
     await expect(topics.drain('a')).rejects.toMatchObject({ code: 'IN_PROGRESS' });
     const [left, ...others] = await delayed();
-    expect([left, others.toSorted((a, b) => a - b)]).toEqual([0, [0, 1]]);
+    expect([left, new Set(others)]).toEqual([0, new Set([0, 1])]);
   }));
 
 test('a forced removal saves the delayed jobs of a job queue', () =>

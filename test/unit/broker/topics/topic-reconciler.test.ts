@@ -6,7 +6,7 @@ import { TopicAdmin } from '../../../../src/client/admin/topics/topic-admin.ts';
 import { homeOf } from '../../../../src/client/admin/topics/topic-home.ts';
 import { planCreate } from '../../../../src/client/admin/topics/topic-plan.ts';
 import type { TopicPort } from '../../../../src/client/admin/topics/topic-records.ts';
-import { LedgerError } from '../../../../src/protocol/errors.ts';
+import { type ErrorCode, LedgerError } from '../../../../src/protocol/errors.ts';
 import type { RouteResponse } from '../../../../src/protocol/operations/routes.ts';
 import { Op, type Responses } from '../../../../src/protocol/operations.ts';
 import type { AppliedTopic, TopicRecord } from '../../../../src/routing/records.ts';
@@ -129,7 +129,7 @@ function cluster() {
       // Delayed messages are counted from files, which takes several turns.
       for (let turn = 0; turn < 10 && !session.answers.has(requestId); turn++) await new Promise(setImmediate);
       const answer = session.answers.get(requestId) as Responses[typeof op];
-      if (typeof answer === 'string') throw new LedgerError(answer);
+      if (typeof answer === 'string') throw new LedgerError(answer as ErrorCode);
       return { body: answer, raw: new Uint8Array(0) };
     },
     sleep: async (delayMs) => {
