@@ -46,7 +46,7 @@ const erasing = (name: string, plant: Canary['plant']): Canary => ({
   name,
   breaks: 'a finished or removed message leaves the disks within 7 days',
   caughtBy: ['not erased'],
-  scenario: quietWeeks,
+  scenario: (seed) => quietWeeks(seed),
   plant,
 });
 
@@ -148,7 +148,7 @@ export const FULL_DISK_CANARIES: readonly Canary[] = [
     name: 'retentionBytes counts unused tails',
     breaks: 'a quiet log keeps its backlog',
     caughtBy: ['backlog deleted'],
-    scenario: quietWeeks,
+    scenario: (seed) => quietWeeks(seed, true),
     plant: () => patch(EarlyEnds.prototype, 'bytesBetween', () => (from: number, to: number) => to - from),
   },
   {

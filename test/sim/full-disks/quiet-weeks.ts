@@ -3,8 +3,8 @@
  * works now and then for a week, and then is quiet. Its log never fills a segment. The finished and removed messages
  * share batches with reminders, dead letters and a backlog, and lie beside an unread topic and an extended retention.
  *
- * A seed draws the replicas, `retentionBytes`, and the power losses while segments end. Half of all seeds have a standby,
- * which is promoted at some time. The machines sleep between the times at which a segment can end.
+ * A seed draws the replicas, and the power losses while segments end. Half of all seeds have `retentionBytes`, and half
+ * a standby, which is promoted at some time. The machines sleep between the times at which a segment can end.
  */
 
 import type { LedgerClient } from '../../../src/client/ledger-client.ts';
@@ -247,11 +247,11 @@ function checkPresent(group: SmallDisks, service: Service): void {
   }
 }
 
-/** @throws Violation */
-export async function quietWeeks(seed: number): Promise<void> {
+/** @param hasLimit whether `retentionBytes` is set @throws Violation */
+export async function quietWeeks(seed: number, hasLimit = seed % 4 < 2): Promise<void> {
   const prng = new Prng(seed);
   const volumes = Array<number>(prng.chance(0.6) ? 1 : 3).fill(prng.between(20, 32));
-  const settings = { retentionBytes: prng.pick([0, RETENTION_BYTES]) };
+  const settings = { retentionBytes: hasLimit ? RETENTION_BYTES : 0 };
   const group = new SmallDisks(seed, volumes, seed % 2 === 1, settings);
   const service = new Service(prng.fork());
   const share = prng.pick([0.05, 0.3]);

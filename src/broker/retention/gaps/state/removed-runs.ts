@@ -44,7 +44,8 @@ export function* removedRuns(
     const passed = [0, from];
     const removed = pop.removed.of(placeOf(group, queue))?.copy() ?? [];
     for (let at = 0; at < removed.length; at += 2) {
-      const [runEnd, runStart] = [removed[at] as number, removed[at + 1] as number];
+      const runEnd = removed[at] as number;
+      const runStart = removed[at + 1] as number;
       if (runEnd > from) passed.push(Math.max(from, runStart), runEnd);
       if (budget.shouldYield(1)) yield;
     }
