@@ -11,7 +11,7 @@ import { queueKey, type TopicState } from '../topics/state/topics.ts';
 
 /** A running command delivers a parcel within this time, also across an election. */
 const IN_TRANSIT_MS = 10_000;
-/** A drain switches all its job queues before it asks for the first parcel. */
+/** A running command asks for the next parcel within this time, even after it has moved many schedules. */
 const IDLE_HOLD_MS = 60_000;
 /** Longer than a walk over all jobs of a queue. */
 const RECENT_MS = 3_600_000;

@@ -21,7 +21,9 @@ export class CarryReport {
     if (!isDone) {
       const further = keys > 0 ? ` and ${counted(keys, 'further key')}` : '';
       if (delayedJobs + keys > 0)
-        this.#progress.tick(() => `${topic}: moved ${counted(delayedJobs, 'delayed job')}${further} to ${to}`);
+        this.#progress.tick(
+          () => `${topic}: moved ${counted(delayedJobs, 'delayed job')}${further} from ${from} to ${to}`,
+        );
       return;
     }
 

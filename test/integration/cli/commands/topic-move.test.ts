@@ -59,12 +59,17 @@ test('commands say what has moved, what waits, and what is given up', async () =
   expect.soft((await run('delay list')).stderr).toMatch(/^group a: .* include 1 message .*moved.*\n$/);
 
   await cluster.json('topic', 'create', 'events', '--group', 'a');
-  await client.producer().send({ topic: 'events', body: 'x', delayMs: 3_600_000 });
-  await cluster.json('topic', 'update', 'events', '--group', 'b', '--queues', '1');
+  const producer = client.producer();
+  await producer.send({ topic: 'events', body: 'x' });
+  for (const orderingKey of 'abcd')
+    await producer.send({ topic: 'events', body: 'x', orderingKey, delayMs: 3_600_000 });
+  const spread = await run('topic update events --group b --queues 1');
+  expect.soft(spread.stderr).toMatch(/moved \d delayed messages to the queues of their keys\n$/);
   await run('cluster drain a');
   expect.soft((await run('cluster drain b')).stderr).toContain('b is the last open broker group');
-  expect.soft((await run('cluster remove a')).stderr).toMatch(/1 message .*delayed in events.*--force/);
-  expect.soft((await run('cluster remove a --force')).stderr).toMatch(/given up.*1 message .*delayed in events/);
+  const refused = (await run('cluster remove a')).stderr;
+  expect.soft(refused).toMatch(/not empty: no consumer group has read the 1 message of events\..*--force/);
+  expect.soft((await run('cluster remove a --force')).stderr).toMatch(/given up.*1 message of events/);
 });
 
 test('cluster status shows a drain, and a drain names the way out of a dead broker group', async () => {
