@@ -56,8 +56,8 @@ export interface TestBroker extends AsyncDisposable {
   /** Address for the option `endpoints` of a client: ws://host:port. */
   readonly endpoint: string;
   /**
-   * Moves the broker's time forwards, by up to ten years. It first waits until no worker has a job, for up to 10 s.
-   * Resolves when the delayed messages, retries and schedules that became due are in their queues.
+   * Moves the broker's time forwards, by up to ten years. Time stops whenever a delayed message, a retry or a schedule
+   * is due, until that is in its queue and the workers have handled it. They get up to 10 s at each stop.
    */
   advance(ms: number): Promise<void>;
   /** Stops the broker and deletes its directory. Safe to repeat. */

@@ -376,6 +376,28 @@ test('an injected queue adds jobs, and the methods for its tags share one worker
   await vi.waitFor(() => expect(seen).toEqual(['welcome ann false', 'receipt ann']), WAIT);
 });
 
+test('an injected queue replaces a reminder, which runs once when the time has advanced', async () => {
+  await using own = await startTestBroker();
+  const seen: string[] = [];
+  class Reminders {
+    remind(job: PoppedMessage): void {
+      seen.push(job.text());
+    }
+  }
+  decorate(Reminders, 'remind', OnJob('reminders'));
+  const app = await start({
+    imports: [LedgerModule.forRoot({ endpoints: own.endpoint }), LedgerModule.forJobs('reminders')],
+    providers: [Reminders],
+  });
+
+  const reminders = app.get<JobQueue>(jobsToken('reminders'));
+  await reminders.add('old', { dedupKey: 'k', delayMs: 3_600_000 });
+  await reminders.add('new', { dedupKey: 'k', delayMs: 7_200_000, replace: true });
+  await own.advance(7_200_000);
+  expect(seen).toEqual(['new']);
+  await app.close();
+});
+
 test('a queue that is created in onModuleInit has its options before its worker starts', async () => {
   const seen: (number | undefined)[] = [];
   class Notices {

@@ -45,38 +45,89 @@ test('jobs with each kind of delay are in their queue when their time has come, 
     expect(await after(DAY_MS)).toEqual(['next year']);
   }));
 
-test('each step brings one retry, also if the attempt before it still runs at the call', () =>
+test('one call brings all retries in its time, also if the first attempt still runs', () =>
   inLab(async ({ broker, mails }) => {
     const attempts: number[] = [];
-    let begun = Promise.withResolvers<void>();
+    const begun = Promise.withResolvers<void>();
     await mails.work(async (_, { attempt }) => {
       attempts.push(attempt);
       begun.resolve();
       await mails.counts();
-      if (attempt < 3) throw new Error('not yet');
+      if (attempt < 5) throw new Error('not yet');
     }, HOURLY_RETRIES);
 
     await mails.add('x');
-    for (const _ of [1, 2]) {
-      await begun.promise;
-      begun = Promise.withResolvers();
-      await broker.advance(HOUR_MS);
-    }
+    await begun.promise;
+    await broker.advance(3 * HOUR_MS);
+    expect(attempts).toEqual([1, 2, 3, 4]);
+
+    await broker.advance(DAY_MS);
     await mails.idle();
-    expect(attempts).toEqual([1, 2, 3]);
+    expect(attempts).toEqual([1, 2, 3, 4, 5]);
   }));
 
-test('a schedule stores one job in each step, and a pause ends', () =>
-  inLab(async ({ broker, mails }) => {
-    await mails.setSchedule('nightly', { cron: '0 5 * * *' });
-    await mails.pause({ forMs: HOUR_MS });
-    for (const waiting of [1, 2]) {
-      await broker.advance(DAY_MS);
-      expect(await mails.counts()).toMatchObject({ waiting });
-    }
+test.each([{}, { ordered: 'key' }] as const)(
+  'a year brings twelve renewals, each within its time to live: %j',
+  (options) =>
+    inLab(async ({ broker, mails }) => {
+      let renewals = 0;
+      const next = { dedupKey: 'ann', orderingKey: 'ann', delayMs: 30 * DAY_MS, ttlMs: HOUR_MS, replace: true };
+      await mails.add('x', next);
+      await mails.work(async () => {
+        renewals++;
+        await mails.add('x', next);
+      }, options);
 
-    await mails.work(() => {});
-    await mails.idle();
+      await broker.advance(360 * DAY_MS);
+      expect(renewals).toBe(12);
+    }),
+);
+
+test.each(['once', 'skip'] as const)('a week brings seven jobs of a daily schedule with missed: %s', (missed) =>
+  inLab(async ({ broker, mails }) => {
+    await mails.setSchedule('daily', { everyMs: DAY_MS, startAt: Date.now() + HOUR_MS, missed });
+    await broker.advance(7 * DAY_MS);
+    expect(await mails.counts()).toMatchObject({ waiting: 7 });
+  }),
+);
+
+test('a frequent schedule gets a limited number of stops, and takes none from another', () =>
+  inLab(async ({ broker, client, mails }) => {
+    const checks = client.jobs('checks');
+    await checks.setSchedule('minutely', { everyMs: 60_000, startAt: Date.now() + HOUR_MS });
+    await mails.setSchedule('daily', { everyMs: DAY_MS, startAt: Date.now() + 12 * HOUR_MS });
+    await checks.work(() => {});
+    let runs = 0;
+    await mails.work(() => void runs++);
+
+    await broker.advance(7 * DAY_MS);
+    expect(runs).toBe(7);
+  }));
+
+test('a pause of the queue ends in time for a retry, and a paused worker is not awaited', () =>
+  inLab(async ({ broker, mails }) => {
+    let attempts = 0;
+    const worker = await mails.work(() => {
+      if (++attempts === 1) throw new Error('not yet');
+    }, HOURLY_RETRIES);
+    await mails.pause({ forMs: HOUR_MS });
+    await mails.add('x');
+    await broker.advance(DAY_MS);
+    expect(attempts).toBe(2);
+
+    worker.pause();
+    await mails.add('x', { delayMs: HOUR_MS });
+    await broker.advance(DAY_MS);
+    expect(await mails.counts()).toMatchObject({ waiting: 1 });
+  }));
+
+test('the reservation of a job that the test has taken ends', () =>
+  inLab(async ({ broker, client, mails }) => {
+    await mails.add('x');
+    const consumer = client.popConsumer({ group: 'mails', topic: 'mails' });
+    expect(await consumer.pop()).toHaveLength(1);
+    await broker.advance(DAY_MS);
+    expect(await consumer.pop()).toHaveLength(1);
   }));
 
 test('a client counts a time to live from the new time, and skips what has expired', () =>
