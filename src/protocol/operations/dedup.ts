@@ -81,7 +81,7 @@ export const dedupKeyNewest = operation(207, {
 
 /** Deduplication in one topic and broker group. */
 export const dedupUse = map({
-  /** Keys whose window is open, and those that follow a job and are not swept yet. */
+  /** Keys whose window is open, or those that follow a job and are not swept yet: the kind with less room. */
   keys: u53,
   /** Most keys that the topic can have, given those of the other topics. */
   maxKeys: u53,

@@ -1,4 +1,5 @@
-import { describe, expect, test } from 'vitest';
+import { describe, expect, onTestFinished, test } from 'vitest';
+import { StateLimits } from '../../../src/broker/limits.ts';
 import { type AddOptions, type JobQueue, NonRetryableError } from '../../../src/index.ts';
 import { type Cluster, simulate } from './cluster.ts';
 
@@ -48,6 +49,7 @@ describe.each<AddOptions>([{}, { dedupWindowMs: DAY_MS }, { dedupUntil: 'finishe
         const { msgId, duplicate } = await mails.add('new', { ...REPLACING, delayMs: DAY_MS });
         expect([duplicate, (await mails.state(old))?.state]).toEqual([false, after]);
         expect(await mails.counts()).toMatchObject({ delayed: 1, waiting: 0, retrying: 0 });
+        expect((await mails.get(old))?.message.text()).toBe(after === 'removed' ? undefined : 'old');
         expect(await mails.add('repeated', KEY)).toMatchObject({ duplicateOf: msgId });
 
         await mails.remove(KEY);
@@ -77,6 +79,33 @@ test('a debounce keeps cancellations only for its delay', () =>
     const [{ cancelledMessages } = expect.unreachable()] = await cluster.client().admin().delayed();
     expect(cancelledMessages).toBeGreaterThan(0);
     expect(cancelledMessages).toBeLessThanOrEqual(20);
+  }));
+
+// A minute stands for a day, and the limit shrinks with it.
+test.each([
+  ['a day', 'for days', MINUTE_MS, 3],
+  ['a year', 'for a day', 365 * MINUTE_MS, 1],
+])('ten replacements a second with a delay of %s fit into the cancellations %s', (_, __, delayMs, minutes) => {
+  const { maxCancelledMessagesSinceV10: limit } = StateLimits;
+  Object.assign(StateLimits, { maxCancelledMessagesSinceV10: Math.floor((limit * MINUTE_MS) / DAY_MS) });
+  onTestFinished(() => void Object.assign(StateLimits, { maxCancelledMessagesSinceV10: limit }));
+
+  return withQueue(async (mails, cluster) => {
+    const ran = await ranBy(mails);
+    for (const i of range(600 * minutes)) {
+      await Promise.all([mails.add(`change ${i}`, { ...REPLACING, delayMs }), cluster.sleep(100)]);
+    }
+    expect([ran, await mails.counts()]).toMatchObject([[], { delayed: 1, waiting: 0 }]);
+    expect((await mails.get(KEY))?.message.text()).toBe(`change ${600 * minutes - 1}`);
+  });
+});
+
+test('a replaced reminder stays unreadable after its due time', () =>
+  withQueue(async (mails, cluster) => {
+    const old = await mails.add('old', { ...KEY, delayMs: 1_000 });
+    await mails.add('new', { ...REPLACING, delayMs: DAY_MS });
+    await cluster.sleep(5_000);
+    expect([await mails.get(old), (await mails.state(old))?.state]).toEqual([null, 'removed']);
   }));
 
 test('the next job of an ordering key starts when a retry before it is replaced, and its caller is told', () =>
@@ -138,6 +167,19 @@ test('replace is refused where it cannot be obeyed', () =>
   }));
 
 describe('without options', () => {
+  test('a key counts once, and a backlog holds none beyond its window', () =>
+    withQueue(async (mails, cluster) => {
+      const admin = cluster.client().admin();
+      const keys = async () => (await admin.topics(['mails'])).map(({ dedup }) => dedup?.keys);
+      await mails.addMany(range(50).map((i) => ({ body: 'x', dedupKey: `k${i}` })));
+      expect(await keys()).toEqual([50]);
+
+      await cluster.sleep(6 * MINUTE_MS);
+      await mails.add('x', KEY);
+      await cluster.sleep(5_000);
+      expect(await keys()).toEqual([1]);
+    }));
+
   test('a delayed job keeps its key until it starts, so its handler can add a successor', () =>
     withQueue(async (mails, cluster) => {
       const { msgId } = await mails.add('first', { ...KEY, delayMs: 7 * MINUTE_MS });

@@ -1,6 +1,5 @@
 import fc from 'fast-check';
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { largestShare } from '../../../../../src/base/fair-share.ts';
 import { atOnce, NO_LIMIT } from '../../../../../src/base/task.ts';
 import { emptyRow, JobKeyRows } from '../../../../../src/broker/dedup/state/job-key-rows.ts';
 import { NO_ROW } from '../../../../../src/broker/dedup/state/key-table.ts';
@@ -77,10 +76,6 @@ describe('a replacing job', () => {
     limitTo(limit, 0);
     expect([queue.add([keyed('k')]), queue.detail]).toEqual(['TOO_MANY', expect.stringContaining(cause)]);
     expect(queue.holder('k')).toBe(idOf(0));
-  });
-
-  test('fits into the cancellations ten times a second, with a delay of a day', () => {
-    expect(largestShare(0, StateLimits.maxCancelledMessagesSinceV10)).toBeGreaterThan((10 * DAY) / 1_000);
   });
 
   test.each([
