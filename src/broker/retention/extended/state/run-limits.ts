@@ -28,11 +28,12 @@ export function runLimitsOf(
   };
 }
 
-/** The length of a full run among copies of this size, if each message is a batch. */
+/** The length of a full run among copies of this size. @param perBatch messages in each batch */
 export function messagesPerRun(
   copies: { readonly messages: number; readonly bytes: number },
   limits: RunLimits,
+  perBatch = 1,
 ): number {
   const fitting = Math.floor((limits.maxBytes * copies.messages) / copies.bytes);
-  return Math.max(1, Math.min(BATCHES_PER_RUN, fitting));
+  return Math.max(perBatch, Math.min(BATCHES_PER_RUN * perBatch, fitting));
 }

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { BATCHES_PER_RUN } from '../../../../../src/broker/retention/extended/state/runs.ts';
 import { LevelOf } from '../../../../../src/broker/settings/state/feature-level.ts';
 import type { QueueState } from '../../../../../src/broker/topics/state/topics.ts';
 import { ERRORS } from '../../../../../src/protocol/errors.ts';
@@ -107,3 +108,29 @@ test('a full table drops unread topics, then refuses sends to topics with a rete
     expect([jobs.send('jobs'), jobs.send('invoices')]).toEqual([0, 0]);
     jobs.expectSameElsewhere();
   }));
+
+test('sends are refused before the first trim, if the log has more batches than the table can take', () =>
+  withStateLimits({ maxRetainedUnits: 2 }, async () => {
+    const jobs = new KeptJobs(365, 2 ** 30);
+    jobs.sendJobs(BATCHES_PER_RUN + 1);
+    await jobs.check();
+    expect([jobs.queue.retained, jobs.send('jobs')]).toEqual([null, ERRORS.TOO_MANY.number]);
+  }));
+
+test.each([
+  ['come in large batches', 2 ** 30, 4],
+  ['exceed their quota', 1_000, 40],
+])('many messages that %s need few runs, and stop no sends', (_, maxBytes, maxRetainedUnits) =>
+  withStateLimits({ maxRetainedUnits }, async () => {
+    const jobs = new KeptJobs(365, maxBytes);
+    const sendBatches = (batches: number): void => {
+      for (let n = 0; n < batches; n++) jobs.broker.sent(jobs.session, 'jobs', 0, makeBatch({ count: 100 }));
+    };
+    sendBatches(1);
+    await jobs.liveDays(5, 0);
+
+    sendBatches(100);
+    await jobs.check();
+    expect(jobs.send('jobs')).toBe(0);
+  }),
+);
