@@ -230,3 +230,46 @@ test('a removed job stays readable while another group has it, but not through i
     await other.remove(msgId);
     expect(await readable(scene, [msgId])).toEqual([]);
   }));
+
+test('a removed job stays unreadable when its group is deleted, also after a successor with that name', () =>
+  inQueue(async (scene) => {
+    const { client, queue } = scene;
+    const jobs = ['al', 'ann', 'bob'].map((body) => ({ body, keys: ['customer'] }));
+    const ids = (await queue.addMany(jobs)).map(({ msgId }) => msgId);
+    const found = async () =>
+      (await client.admin().queryMessages({ topic: 'hooks', key: 'customer' })).messages.map((each) => each.text());
+
+    await queue.remove(ids[1] as string);
+    await client.admin().deleteGroup('hooks');
+    await restart(scene);
+    expect((await found()).sort()).toEqual(['al', 'bob']);
+
+    await client.admin().resetOffsets('hooks', 'hooks', 'first');
+    await client.jobs('hooks').register();
+    await queue.remove(ids[2] as string);
+    await client.admin().deleteGroup('hooks');
+    expect(await found()).toEqual(['al']);
+  }));
+
+test.each([
+  ['while they are delayed', 0],
+  ['in their new queues', 40_000],
+])('jobs that have followed their keys cannot be read after a removal %s', (_, waitMs) =>
+  inQueue(async (scene) => {
+    const { client, cluster, queue } = scene;
+    const bodies = Array.from({ length: 12 }, (_, i) => `job-${i}`).sort();
+    const jobs = bodies.map((body) => ({ body, orderingKey: body, keys: ['customer'], delayMs: 30_000 }));
+    const ids = (await queue.addMany(jobs)).map(({ msgId }) => msgId);
+    await client.admin().updateTopic('hooks', { queues: 4 });
+    await cluster.sleep(waitMs);
+
+    for (const id of ids.slice(4)) expect(await queue.remove(id)).toBe(true);
+    expect(await readable(scene, ids)).toEqual(bodies.slice(0, 4));
+
+    await cluster.sleep(40_000);
+    await workOff(scene, false);
+    expect(await readable(scene, ids)).toEqual(bodies.slice(0, 4));
+    const states = await Promise.all(ids.map(async (id) => (await queue.state(id))?.state));
+    expect(states).toEqual(ids.map((_id, i) => (i < 4 ? 'finished' : 'removed')));
+  }),
+);

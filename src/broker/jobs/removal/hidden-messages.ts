@@ -1,7 +1,8 @@
 import { DLQ_TOPIC_PREFIX, isDlqTopic, WHEEL_TOPIC } from '../../../protocol/names.ts';
-import { placeOf } from '../../pop/state/pop-queue.ts';
+import { type PopQueueAddress, placeOf } from '../../pop/state/pop-queue.ts';
 import type { BrokerStateMachine } from '../../state/state-machine.ts';
 import { type QueueState, queueKey } from '../../topics/state/topics.ts';
+import { DELETED_GROUPS } from '../state/removed-jobs.ts';
 
 /**
  * The messages of one queue that no lookup, search or export may return, although the log still has their bytes. They
@@ -14,10 +15,10 @@ export interface HiddenMessages {
   has(offset: number, position: number, index: number): boolean;
 }
 
-/** @returns undefined if the queue has none */
-export function hiddenIn(state: BrokerStateMachine, queue: QueueState): HiddenMessages | undefined {
+/** @param from the first offset that the caller asks about @returns undefined if the queue has none */
+export function hiddenIn(state: BrokerStateMachine, queue: QueueState, from = 0): HiddenMessages | undefined {
   if (state.timers.waitIn(queue.topic)) return endedTimers(state, queue);
-  return isDlqTopic(queue.topic.name) ? removedLetters(state, queue) : removedJobs(state, queue);
+  return isDlqTopic(queue.topic.name) ? removedLetters(state, queue) : removedJobs(state, queue, from);
 }
 
 /** A cancellation is forgotten when it is due, and a delivered message can be removed in its own queue. */
@@ -36,21 +37,31 @@ function removedLetters({ retries }: BrokerStateMachine, { topic }: QueueState):
   return retries.countSettled(group) === 0 ? undefined : byOffset((offset) => retries.isRemoved(group, offset));
 }
 
-/** A removal is for one group. While another one has not removed the message, it is still a message of the topic. */
-function removedJobs({ groups, pop }: BrokerStateMachine, queue: QueueState): HiddenMessages | undefined {
+/**
+ * A removal is for one group. While another one has not removed the message, it is still a message of the topic. In a
+ * queue that no group reads, the removals of deleted groups count.
+ */
+function removedJobs({ groups, pop }: BrokerStateMachine, queue: QueueState, from: number): HiddenMessages | undefined {
   const { removed, skipped } = pop;
   const { topic, queueId } = queue;
-  const removers = new Set([removed, skipped.maybeRemoved].flatMap((table) => table.groupsIn(topic.id, queueId)));
-  if (removers.size === 0) return undefined;
+  const tables = [removed, skipped.maybeRemoved];
+  const removers = new Set(tables.flatMap((table) => table.groupsIn(topic.id, queueId)));
+  if (removers.size > 1) removers.delete(DELETED_GROUPS);
+
+  // A read with a filter takes no shortcut, so one old removal must not slow all later reads.
+  const places = Array.from(removers, (group) => placeOf(group, queue));
+  const hasRemovals = (place: PopQueueAddress): boolean =>
+    tables.some((table) => Number.isFinite(table.of(place)?.firstFrom(from)));
+  if (places.length === 0 || !places.every(hasRemovals)) return undefined;
 
   const key = queueKey(topic.id, queueId);
   if (groups.consumersOf(topic).some(({ name, offsets }) => offsets.has(key) && !removers.has(name))) return undefined;
 
-  const tests = Array.from(removers, (group) => {
-    const place = placeOf(group, queue);
+  const tests = places.map((place) => {
     const certain = removed.of(place);
     const possible = skipped.maybeRemoved.of(place);
-    return (offset: number) => certain?.has(offset) || (possible?.has(offset) && pop.hasEnded(place, offset));
+    const hasEnded = (offset: number): boolean => place.group === DELETED_GROUPS || pop.hasEnded(place, offset);
+    return (offset: number) => certain?.has(offset) || (possible?.has(offset) && hasEnded(offset));
   });
   return byOffset((offset) => tests.every((isRemoved) => isRemoved(offset)));
 }

@@ -3,7 +3,7 @@ import { OffsetRuns, type ReadonlyRuns } from '../../pop/state/offset-runs.ts';
 import type { PopQueueAddress } from '../../pop/state/pop-queue.ts';
 import { CapturedTable } from '../../state/packed-writer.ts';
 import type { LargeStateTable } from '../../state/state-table.ts';
-import type { TopicState } from '../../topics/state/topics.ts';
+import { queueKey, type TopicState } from '../../topics/state/topics.ts';
 
 interface Row extends PopQueueAddress {
   readonly offsets: OffsetRuns;
@@ -23,6 +23,8 @@ export class RunTable implements LargeStateTable {
   readonly name: string;
   readonly level: number;
   readonly #rows = new Map<string, Row>();
+  /** The groups that have a row, by queueKey(). */
+  readonly #groups = new Map<number, Set<string>>();
   #size = 0;
   #runCount = 0;
 
@@ -50,10 +52,7 @@ export class RunTable implements LargeStateTable {
 
   /** The groups that have offsets in a queue. */
   groupsIn(topicId: number, queueId: number): string[] {
-    const groups: string[] = [];
-    for (const row of this.#rows.values())
-      if (row.topicId === topicId && row.queueId === queueId) groups.push(row.group);
-    return groups;
+    return [...(this.#groups.get(queueKey(topicId, queueId)) ?? [])];
   }
 
   /** Number of the offsets, or of the runs, in one topic. */
@@ -112,6 +111,20 @@ export class RunTable implements LargeStateTable {
       if (row.group === name && row.topicId === (id ?? row.topicId)) this.#drop(row);
   }
 
+  /** Gives the rows of a group to another one. @param id of the only topic; default: all */
+  handOver(name: string, heir: string, id?: number): void {
+    const rows = [...this.#rows.values()].filter((row) => row.group === name && row.topicId === (id ?? row.topicId));
+    for (const row of rows) {
+      const place = { ...row, group: heir };
+      const both = [row, this.#rows.get(keyOf(place)) ?? this.#newRow(place)];
+      const [smaller, larger] = both.sort((a, b) => a.offsets.runCount - b.offsets.runCount) as [Row, Row];
+
+      for (const each of both) this.#drop(each);
+      this.#put({ ...place, offsets: larger.offsets });
+      for (const [from, to] of smaller.offsets.runs()) this.addRun(place, from, to);
+    }
+  }
+
   topicDropped({ id }: TopicState): void {
     for (const row of this.#rows.values()) if (row.topicId === id) this.#drop(row);
   }
@@ -127,15 +140,26 @@ export class RunTable implements LargeStateTable {
   #change(row: Row, change: (offsets: OffsetRuns) => void): void {
     this.#count(row, -1);
     change(row.offsets);
-    this.#count(row, 1);
+    if (row.offsets.size === 0) this.#drop(row);
+    else this.#put(row);
+  }
 
-    if (row.offsets.size === 0) this.#rows.delete(keyOf(row));
-    else this.#rows.set(keyOf(row), row);
+  #put(row: Row): void {
+    this.#count(row, 1);
+    this.#rows.set(keyOf(row), row);
+
+    const key = queueKey(row.topicId, row.queueId);
+    this.#groups.set(key, (this.#groups.get(key) ?? new Set<string>()).add(row.group));
   }
 
   #drop(row: Row): void {
     this.#count(row, -1);
     this.#rows.delete(keyOf(row));
+
+    const key = queueKey(row.topicId, row.queueId);
+    const groups = this.#groups.get(key);
+    groups?.delete(row.group);
+    if (groups?.size === 0) this.#groups.delete(key);
   }
 
   #count({ offsets }: Row, sign: 1 | -1): void {
@@ -145,6 +169,7 @@ export class RunTable implements LargeStateTable {
 
   clear(): void {
     this.#rows.clear();
+    this.#groups.clear();
     this.#size = 0;
     this.#runCount = 0;
   }

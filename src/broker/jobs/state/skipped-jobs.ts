@@ -37,9 +37,14 @@ export class SkippedJobs {
     this.jobs.addRun(place, from, to);
     if (this.jobs.runCount <= StateLimits.maxSkippedRuns) return;
 
-    for (const table of this.tables) table.deleteBelow(this.#minOffsetOf);
+    this.trimmed();
     const forgotten = this.jobs.shrinkTo(SHRUNK_SHARE * StateLimits.maxSkippedRuns, () => Number.POSITIVE_INFINITY);
     for (const [each, end] of forgotten) this.forget(each, end);
+  }
+
+  /** Frees the rows of the jobs that retention has deleted. */
+  trimmed(): void {
+    for (const table of this.tables) table.deleteBelow(this.#minOffsetOf);
   }
 
   /** The ends of the jobs below `end` cannot be told. */

@@ -1,5 +1,7 @@
 import { expect, onTestFinished, test } from 'vitest';
+import { hiddenIn } from '../../../../src/broker/jobs/removal/hidden-messages.ts';
 import { StateLimits } from '../../../../src/broker/limits.ts';
+import type { QueueState } from '../../../../src/broker/topics/state/topics.ts';
 import { formatMessageId } from '../../../../src/protocol/message-id.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
@@ -82,4 +84,65 @@ test('the list of finished jobs passes over skipped ones', async () => {
   await acknowledge(jobs, (offset) => offset > 1 && offset !== 20);
   const page = await jobs.ask(Op.jobList, { ...JOBS, state: 'finished', limit: 10, after: [] });
   expect(page.jobs.map(({ offset }) => offset)).toEqual([20, 1, 0]);
+});
+
+test('a trim frees the rows of the skipped jobs that it deletes', async () => {
+  const jobs = jobsWith({ maxSkippedRuns: 8 });
+  await acknowledge(jobs, (offset) => offset % 2 === 1);
+  const { skipped } = jobs.state.pop;
+  expect([skipped.jobs.size, skipped.forgotten.size]).toEqual([8, 24]);
+
+  jobs.fill(3);
+  await jobs.check(10);
+  expect([skipped.jobs.size, skipped.forgotten.size]).toEqual([0, 0]);
+  jobs.expectSameElsewhere();
+});
+
+test('removals outlast a trim for the archive, and the oldest then make room without putting a job in doubt', async () => {
+  const jobs = jobsWith({ maxRemovedRuns: 24 });
+  const { checkpoint } = await jobs.pop({ maxMessages: COUNT });
+  for (const low of OFFSETS.filter((offset) => offset % 2 === 1))
+    await jobs.ask(Op.jobRemove, { ...JOBS, id: idOf(low), force: true });
+  await jobs.ask(Op.popAck, { ...JOBS, receipts: OFFSETS.map((offset) => ({ queueId: 0, checkpoint, offset })) });
+  jobs.fill(3);
+  await jobs.check(10);
+  expect(jobs.state.topics.queue(1, 0)?.minOffset).toBe(COUNT);
+
+  jobs.broker.sent(jobs.session, 'jobs', 0, makeBatch({ idHigh, idLow: COUNT, count: 10 }));
+  for (const low of [41, 43, 45, 47, 49]) await jobs.ask(Op.jobRemove, { ...JOBS, id: idOf(low) });
+
+  const { removed, skipped } = jobs.state.pop;
+  const isKnown = (offset: number): boolean => removed.has({ group: 'g', topicId: 1, queueId: 0 }, offset);
+  expect([1, 21, 39, 49].map(isKnown)).toEqual([false, true, true, true]);
+  expect(skipped.forgotten.size).toBe(0);
+  jobs.expectSameElsewhere();
+});
+
+test('the removals of a deleted group make room for new ones, and stay hidden', async () => {
+  const jobs = jobsWith({ maxRemovedRuns: 10 });
+  const odd = OFFSETS.filter((offset) => offset % 2 === 1);
+  const removeIn = (queueId: number, offset: number): void =>
+    jobs.run({ type: 'popRemove', group: 'g', topicId: 1, queueId, offset });
+  jobs.place('g', 0);
+  for (const offset of odd.slice(0, 8)) removeIn(0, offset);
+  jobs.run({ type: 'groupDelete', group: 'g', deadLetters: false });
+
+  jobs.sendJobs(COUNT, 1);
+  for (const offset of odd.slice(0, 6)) removeIn(1, offset);
+  expect(jobs.state.pop.removed.of({ group: 'g', topicId: 1, queueId: 1 })?.size).toBe(6);
+  for (const low of odd.slice(0, 8))
+    expect(await jobs.ask(Op.messageGet, { id: idOf(low), topic: '', queueId: 0, offset: 0 })).toBe(
+      'MESSAGE_NOT_FOUND',
+    );
+  jobs.expectSameElsewhere();
+});
+
+test('a read behind the last removed job, or in another queue, needs no filter', async () => {
+  const jobs = jobsWith({});
+  await jobs.pop({ maxMessages: 1 });
+  await jobs.ask(Op.jobRemove, { ...JOBS, id: idOf(5) });
+
+  const isFiltered = (queueId: number, from: number): boolean =>
+    hiddenIn(jobs.state, jobs.state.topics.queue(1, queueId) as QueueState, from) !== undefined;
+  expect([isFiltered(0, 5), isFiltered(0, 6), isFiltered(1, 0)]).toEqual([true, false, false]);
 });
