@@ -24,13 +24,21 @@ export function isForOtherGroup(group: string, message: ReceivedMessage): boolea
 export class Expiry {
   readonly #core: ClientCore;
   readonly #group: string;
+  readonly #isStream: boolean;
   readonly #onExpired: ((message: ReceivedMessage) => void) | null;
   /** Messages of this turn of the event loop, by broker group and topic. */
   readonly #unreported = new Map<string, Map<string, number>>();
 
-  constructor(core: ClientCore, group: string, onExpired: ((message: ReceivedMessage) => void) | null = null) {
+  /** @param isStream its commits cannot say that a message was skipped, unlike the acknowledgements of a worker */
+  constructor(
+    core: ClientCore,
+    group: string,
+    onExpired: ((message: ReceivedMessage) => void) | null = null,
+    { isStream = false } = {},
+  ) {
     this.#core = core;
     this.#group = group;
+    this.#isStream = isStream;
     this.#onExpired = onExpired;
   }
 
@@ -54,10 +62,10 @@ export class Expiry {
   #report(): void {
     const { router, requestTimeoutMs } = this.#core;
     for (const [brokerName, counts] of this.#unreported) {
-      for (const [topic, messages] of counts)
-        router
-          .leader(brokerName)
-          ?.request(Op.groupExpired, { group: this.#group, topic, messages }, requestTimeoutMs, () => undefined);
+      for (const [topic, messages] of counts) {
+        const report = { group: this.#group, topic, messages, isSkipped: !this.#isStream };
+        router.leader(brokerName)?.request(Op.groupExpired, report, requestTimeoutMs, () => undefined);
+      }
     }
     this.#unreported.clear();
   }

@@ -196,7 +196,13 @@ export const groupIsolate = operation(19, {
 export const groupExpired = operation(220, {
   needs: { topic: 'Sub', group: 'Sub' },
   answeredBy: 'leader',
-  request: map({ group: name, topic: name, messages: u32 }),
+  request: map({
+    group: name,
+    topic: name,
+    messages: u32,
+    /** Their acknowledgements have `isSkipped`. */
+    isSkipped: optional(bool),
+  }),
   response: empty,
 });
 

@@ -22,11 +22,6 @@ export function noteFinished(
   if (worker !== undefined) worker.failures.length = 0;
 }
 
-/** A worker has acknowledged jobs without a run. It may have reported them as expired before. */
-export function noteSkipped(context: BrokerContext, group: string, topicId: number, count: number): void {
-  attemptsOf(context, group, topicId).settle(count);
-}
-
 export function noteFailed(
   context: BrokerContext,
   group: string,
@@ -62,11 +57,9 @@ export function noteDead(context: BrokerContext, group: string, topicId: number,
   metrics.deadLetters(group, state.topics.withId(topicId)?.name ?? '', count);
 }
 
-/** A consumer reports these before it acknowledges them. */
 export function noteExpired(context: BrokerContext, group: string, topicId: number, count: number): void {
   const attempts = attemptsOf(context, group, topicId);
   attempts.expired += count;
-  attempts.passedOver += count;
   attempts.expiredMs = context.clock.monotonicMs();
 }
 

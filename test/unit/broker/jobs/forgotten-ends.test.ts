@@ -146,3 +146,25 @@ test('a read behind the last removed job, or in another queue, needs no filter',
     hiddenIn(jobs.state, jobs.state.topics.queue(1, queueId) as QueueState, from) !== undefined;
   expect([isFiltered(0, 5), isFiltered(0, 6), isFiltered(1, 0)]).toEqual([true, false, false]);
 });
+
+test.each([true, false])(
+  'expired jobs do not lower the count of finished ones; reported first: %s',
+  async (isFirst) => {
+    const jobs = jobsWith({});
+    const { checkpoint } = await jobs.pop({ maxMessages: COUNT });
+    const report = () => jobs.ask(Op.groupExpired, { ...JOBS, messages: 10, isSkipped: true });
+    const settle = (offset: number, count: number, isSkipped: boolean) =>
+      jobs.ask(Op.popAckRanges, {
+        ...JOBS,
+        ranges: [{ queueId: 0, checkpoint, offset, count, isSkipped }],
+        mayWait: false,
+      });
+
+    if (isFirst) await report();
+    await settle(0, 15, false);
+    await settle(15, 10, true);
+    if (!isFirst) await report();
+    await settle(25, 15, false);
+    expect(jobs.broker.broker.finishedJobs('g', 'jobs')).toBe(30);
+  },
+);
