@@ -64,13 +64,13 @@ async function runProgram(
 /** Each has its own batch and its own time within 400 days. @returns the due times */
 async function remind(client: LedgerClient, io: Io, prng: Prng, count: number): Promise<number[]> {
   await insist(io, () => client.admin().createTopic('reminders', { queues: 1 }));
-  const queue = client.jobs<Uint8Array>('reminders');
+  const queue = client.jobs('reminders');
   const dueMs = Array.from({ length: count }, () => io.clock.wallMs() + prng.between(3_600, 400 * 86_400) * 1_000);
 
   for (let at = 0; at < count; at += CALLS) {
     const adding = dueMs.slice(at, at + CALLS).map((deliverAt) => {
-      const words = Uint32Array.from({ length: BODY_BYTES / 4 }, () => prng.u32());
-      return queue.add(new Uint8Array(words.buffer), { deliverAt });
+      const words = Uint32Array.from({ length: BODY_BYTES / 8 }, () => prng.u32());
+      return queue.add(Buffer.from(words.buffer).toString('hex'), { deliverAt });
     });
     await Promise.all(adding);
   }

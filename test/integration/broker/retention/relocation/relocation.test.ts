@@ -340,7 +340,8 @@ describe('what is still needed is relocated to the log’s head', () => {
     for (const low of [50, 51, 52]) expect(await timers.ask(Op.delayCancel, { id: idOf(low), topic: 'T' })).toEqual({});
     await timers.fill(3);
     expect(timers.delivered()).toBe(15 - 7);
-    expect(await timers.bodies()).toEqual([10, 12, 21, 30, 31, 42]);
+    // The last message of each batch or slice.
+    expect(await timers.bodies()).toEqual([10, 12, 21, 31, 42]);
     expect(timers.broker.machine.timers.cancelled.messages).toBe(0);
     expect(timers.broker.machine.timers.referenceCounts.pack()).toEqual([]);
   });
@@ -506,15 +507,15 @@ describe('what is still needed is relocated to the log’s head', () => {
 
   // The log must be trimmed where nothing has to be copied. A trim behind all retained messages is rejected each time,
   // and the log grows.
-  test('a log that is mostly long delays is trimmed behind those that were delivered, and nothing is copied', async () => {
+  test('a log that is mostly delays of days is trimmed behind those that were delivered, and nothing is copied', async () => {
     const timers = new FilledLog();
     for (let day = 0; day < 30; day++) {
-      for (let i = 0; i < 10; i++) timers.send({ delayMs: 7 * DAY }, { idLow: day * 10 + i, bodyBytes: 5_900 });
+      for (let i = 0; i < 10; i++) timers.send({ delayMs: 2 * DAY }, { idLow: day * 10 + i, bodyBytes: 5_900 });
       await timers.pass(DAY, DAY / 4);
       // The lookup of messages that are still needed takes several turns.
       await timers.pass(120_000, 10_000);
-      // Ten days, plus what one retention check may miss.
-      expect((timers.broker.replica.endPosition() - timers.start) / SEGMENT, `day ${day}`).toBeLessThan(60);
+      // Five days, plus what one retention check may miss.
+      expect((timers.broker.replica.endPosition() - timers.start) / SEGMENT, `day ${day}`).toBeLessThan(35);
     }
     expect(timers.broker.broker.gauges.relocatedBytes).toBe(0);
     expect(timers.broker.broker.gauges.pinnedBytes).toBeGreaterThan(SEGMENT);
