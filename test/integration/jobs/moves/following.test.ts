@@ -1,6 +1,7 @@
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import type { TopicAdmin } from '../../../../src/client/admin/topics/topic-admin.ts';
+import type { GroupPort } from '../../../../src/client/admin/every-group.ts';
+import { TopicAdmin } from '../../../../src/client/admin/topics/topic-admin.ts';
 import type { MessageQueue } from '../../../../src/client/message-queue.ts';
 import { NonRetryableError } from '../../../../src/client/non-retryable-error.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
@@ -189,6 +190,24 @@ test('a parcel that another change overtakes follows its keys further', () =>
     await stream.reach('after');
     expect(stream.placesOf('reminder')).toEqual(stream.placesOf('after'));
   }));
+
+test.each(['moveStatus', 'moveJobsOut', 'moveSettle'] as const)(
+  'a change has succeeded if its topic is deleted before %s',
+  (step) =>
+    inLab(async (lab) => {
+      const stream = await streamIn(lab, GROUPS);
+      await stream.send('reminder', { delayMs: DAY_MS });
+
+      let deleted: Promise<unknown> | undefined;
+      const askLeader: GroupPort['askLeader'] = async (brokerName, op, ...rest) => {
+        if (op === Op[step]) deleted ??= lab.topics.delete('s');
+        await deleted;
+        return lab.port.askLeader(brokerName, op, ...rest);
+      };
+      const { groups } = await new TopicAdmin({ ...lab.port, askLeader }).update('s', { queues: 3 });
+      expect([deleted !== undefined, groups.map(({ error }) => error)]).toEqual([true, [null, null, null]]);
+    }),
+);
 
 test('a message that cannot leave stays held, and the command says why', () =>
   inLab(async (lab) => {
