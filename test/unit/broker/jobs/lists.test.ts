@@ -181,7 +181,8 @@ test('a job that ran early stays out of its batch when that is moved, and never 
   lists.place('g', 1);
   await lists.trim();
   const states = await Promise.all(numbers(3).map((i) => lists.ask(Op.jobState, jobOf(i))));
-  expect(states.map(({ groups }) => groups?.[0]?.state)).toEqual(['delayed', undefined, 'removed']);
+  // The trim has not copied the cancelled job either.
+  expect(states.map(({ groups }) => groups?.[0]?.state)).toEqual(['delayed', undefined, undefined]);
   expect(await lists.ask(Op.jobRun, jobOf(0))).toEqual({ isStarted: true });
   await lists.check(30);
   expect(lists.stored).toBe(2);
