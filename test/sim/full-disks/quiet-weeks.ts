@@ -232,7 +232,7 @@ async function untilGone(group: SmallDisks, service: Service, marks: readonly st
 
       const what = `${mark} (${service.describe(mark)}) is in ${found.get(mark)} on ${disk.name}`;
       if (tries === 30) throw new Violation('not erased', `${what}, and its 7 days end before the next check`);
-      await group.pass(1_000);
+      await group.runFor(1_000);
     }
   }
 }
@@ -258,7 +258,7 @@ export async function quietWeeks(seed: number, hasLimit = seed % 4 < 2): Promise
   const promotionWake = prng.between(WORKING_WAKES, 3 * WORKING_WAKES);
 
   const promote = async (): Promise<void> => {
-    if (group.hasStandby) await group.pass(STATUS_MS);
+    if (group.hasStandby) await group.runFor(STATUS_MS);
     await group.promoteStandby(prng.chance(0.5));
   };
 

@@ -224,11 +224,11 @@ export class SmallDisks {
   /** Both clocks of a suspended process advance, and its idle timers cost nothing. */
   async skip(ms: number): Promise<void> {
     for (const { process } of this.#replicas) process.pause();
-    await this.pass(ms);
+    await this.runFor(ms);
     for (const { process } of this.#replicas) process.resume();
   }
 
-  async pass(ms: number): Promise<void> {
+  async runFor(ms: number): Promise<void> {
     await this.#scheduler.run(this.#scheduler.nowUs + ms * 1000);
   }
 
