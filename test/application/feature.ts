@@ -31,6 +31,8 @@ export interface Feature<Data extends object = object> {
   readonly queues: readonly QueueKind[];
   /** It runs only in the queue that is not spread. */
   readonly avoidsSpread?: boolean;
+  /** Its jobs get no tenant as their ordering key. */
+  readonly isKeyless?: boolean;
   /** The average pause between two rounds. Default: 30 s. */
   readonly pauseMs?: number;
   /**

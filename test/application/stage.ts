@@ -24,9 +24,11 @@ export class Stage<Data extends object = object> {
   readonly random: Prng;
   /** The queue as the web server sees it. */
   readonly web: JobQueue<object>;
+  readonly #isKeyless: boolean;
   readonly #operator: JobQueue;
 
-  constructor(application: Application, queue: Queue, tag: string, random: Prng) {
+  constructor(application: Application, queue: Queue, tag: string, random: Prng, isKeyless = false) {
+    this.#isKeyless = isKeyless;
     this.application = application;
     this.queue = queue;
     this.tag = tag;
@@ -45,7 +47,7 @@ export class Stage<Data extends object = object> {
   /** The same feature in the other queue of this kind. */
   twin(): Stage<Data> {
     const twin = QUEUES.find((queue) => queue.kind === this.queue.kind && queue !== this.queue) as Queue;
-    return new Stage(this.application, twin, this.tag, this.random);
+    return new Stage(this.application, twin, this.tag, this.random, this.#isKeyless);
   }
 
   /** A name that no other job, key or flag has. */
@@ -59,8 +61,8 @@ export class Stage<Data extends object = object> {
     given: AddOptions<KeepResult> = {},
   ): { readonly job: Job; readonly message: NewJob<object, KeepResult> } {
     const { account, setup } = this.application;
-    const tenant =
-      this.queue.priorities === undefined ? { orderingKey: `${this.tag}-${this.random.between(1, TENANTS)}` } : {};
+    const hasTenant = this.queue.priorities === undefined && !this.#isKeyless;
+    const tenant = hasTenant ? { orderingKey: `${this.tag}-${this.random.between(1, TENANTS)}` } : {};
     const options: AddOptions<KeepResult> = { tag: this.tag, ...tenant, ...given };
     const job = account.open({
       id: this.unique(),

@@ -42,7 +42,7 @@ export async function workloadsOf(
   for (const feature of features) {
     for (const queue of queuesOf(feature, random)) {
       const brokerNames = await brokerNamesOf(application, queue);
-      const stage = new Stage(application, queue, feature.name, random.fork());
+      const stage = new Stage(application, queue, feature.name, random.fork(), feature.isKeyless);
       workloads.push({
         promise: feature.promise,
         where: queue.name,

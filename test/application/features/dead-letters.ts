@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { type AddOptions, NonRetryableError } from '../../../src/index.ts';
+import { NonRetryableError } from '../../../src/index.ts';
 import { countOf, describeJob, type Job } from '../account.ts';
 import type { Feature } from '../feature.ts';
 import { SHARED } from '../queues.ts';
@@ -10,13 +10,13 @@ interface Booking {
 }
 
 /** @returns what the operator does with them */
-async function makeLetters(stage: Stage<Booking>, options: AddOptions): Promise<() => Promise<void>> {
+async function makeLetters(stage: Stage<Booking>): Promise<() => Promise<void>> {
   const account = stage.unique();
   const reason = `${account} is closed`;
   // Retention copies the letters without the finished jobs of their batch.
   const open = stage.unique();
   stage.application.setup.flags.add(open);
-  const bulk = await stage.addMany(16, (at) => ({ account: at % 4 === 0 ? account : open }), options);
+  const bulk = await stage.addMany(16, (at) => ({ account: at % 4 === 0 ? account : open }));
   const [single, removed, ...others] = bulk.filter((_, at) => at % 4 === 0) as [Job, Job, ...Job[]];
   await stage.untilRun('dead', single, removed, ...others);
 
@@ -45,17 +45,13 @@ async function makeLetters(stage: Stage<Booking>, options: AddOptions): Promise<
   };
 }
 
-const withOptions = (options: AddOptions): Feature<Booking> => ({
+export const deadLetters: Feature<Booking> = {
   name: 'dead-letter',
   promise: 'a dead letter keeps its reason until an operator retries or removes it',
   queues: SHARED,
-  round: (stage) => makeLetters(stage, options).then((mend) => mend()),
-  beforeDays: (stage) => makeLetters(stage, options),
+  round: (stage) => makeLetters(stage).then((mend) => mend()),
+  beforeDays: makeLetters,
   handle({ data }, { flags }) {
     if (!flags.has(data.account)) throw new NonRetryableError(`${data.account} is closed`);
   },
-});
-
-export const deadLetters = withOptions({});
-/** For runs in which keys move: the retry of a letter whose key has left its broker group is refused. */
-export const keylessDeadLetters = withOptions({ orderingKey: undefined });
+};
