@@ -33,7 +33,9 @@ export function* removedRuns(
   const first = backlogs.reduce((least, { from }) => Math.min(least, from), nextOffset);
   const end = Math.min(to, nextOffset);
 
-  let runs: Bounds = [owner === null ? first : minOffset, end];
+  // A backlog begins behind its removed jobs, but the batch of its first job may have some.
+  const followsRemoved = backlogs.some(({ group }) => pop.removed.of(placeOf(group, queue))?.has(first - 1) === true);
+  let runs: Bounds = [owner === null && !followsRemoved ? first : minOffset, end];
   if (owner !== null) {
     const letters = yield* retries.removedLetters(owner, budget);
     runs = yield* common(runs, letters, budget);
