@@ -207,6 +207,21 @@ describe.each(Object.entries(LIVES))('a job that %s', (_, life) => {
   );
 });
 
+test('a removed job does not show its progress', () =>
+  inQueue(async ({ queue }) => {
+    const added = await queue.add('export');
+    const postponed = Promise.withResolvers<unknown>();
+    await queue.work(async (job) => {
+      await job.setProgress('ann@example.com');
+      postponed.resolve(await job.giveBack(HOUR_MS));
+    });
+    await postponed.promise;
+    expect(await queue.state(added)).toMatchObject({ progress: 'ann@example.com' });
+
+    await queue.remove(added);
+    expect(await queue.state(added)).toEqual({ group: 'hooks', state: 'removed' });
+  }));
+
 test('a job that was removed before its group has an offset cannot be read', () =>
   inQueue(async (scene) => {
     const admin = scene.client.admin();
