@@ -88,6 +88,8 @@ test('a held job is waiting, names the transaction that holds it up, and cannot 
   const jobs = client.jobs(topic);
   expect(second.heldBy).toBe(first?.transactionId);
   expect(await jobs.state(second.msgId)).toMatchObject({ state: 'waiting', heldBy: second.heldBy });
+  const answer = await fetch(`${broker.endpoint.replace('ws:', 'http:')}/v1/queues/${topic}/jobs/${second.msgId}`);
+  expect(await answer.json()).toMatchObject({ state: 'waiting', reason: expect.stringContaining(`${second.heldBy}`) });
   await expect(jobs.remove(second.msgId)).rejects.toMatchObject({ code: 'IN_PROGRESS' });
 
   resumed.resolve();
