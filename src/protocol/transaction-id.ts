@@ -21,7 +21,7 @@ export function parseTransactionId(text: string): TransactionName {
   if (messageId === '' || !Number.isSafeInteger(transaction))
     throw new LedgerError(
       'BAD_REQUEST',
-      `${JSON.stringify(text.slice(0, 128))} is not a transaction id; it has the form MESSAGEID-NUMBER-BROKERNAME`,
+      `${JSON.stringify(text.slice(0, 128))} is not a transaction id; it has the form MESSAGEID-NUMBER-BROKERNAME, as \`ledgermq transaction list\` shows it`,
     );
   return { messageId, transaction, brokerName };
 }
