@@ -91,13 +91,20 @@ describe('a user who may only send', { timeout: 60_000 }, () => {
     await run('admin', 'topic', 'create', name, ...(user === 'sender' ? ['--workers'] : workers));
     const send = (body: string, ...more: string[]) =>
       run(user, 'send', name, '--body', body, '--dedup-key', 'k', '--delay', '365d', ...more);
-    expect(await send('old', ...(user === 'sender' ? ['--group', name] : []))).toMatchObject({ exit: 0 });
-    expect(await send('new', '--replace')).toMatchObject({ exit: 0 });
+    const group = user === 'sender' ? ['--group', name] : [];
+    expect(await send('old', ...group)).toMatchObject({ exit: 0 });
+    expect(await send('new', '--replace', ...group)).toMatchObject({ exit: 0 });
 
     const queue = admin.jobs(name, { group: workers[1] ?? name });
     expect(await queue.counts()).toMatchObject({ delayed: 1 });
     expect((await queue.get({ dedupKey: 'k' }))?.message.text()).toBe('new');
     expect(await run(user, 'send', name, '--body', 'x', '--replace')).toMatchObject({ exit: 2 });
+  });
+
+  test('does not make a job queue of a stream with --replace', async () => {
+    await admin.admin().createTopic('q-stream');
+    const sent = await run('admin', 'send', 'q-stream', '--body', 'x', '--dedup-key', 'k', '--replace');
+    expect(sent).toMatchObject({ exit: 2, stderr: expect.stringContaining('only jobs can be replaced') });
   });
 
   test('registers it with the command, too', async () => {
