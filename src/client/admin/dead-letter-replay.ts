@@ -14,7 +14,7 @@ import { bytesOf, checkFields, propertyList, withoutObject } from '../producing/
 import type { JsonMessage } from '../types.ts';
 import { COPY_TIMEOUT_MS, type CopySender, type CopyTarget } from './copy-sender.ts';
 import type { DeadLetter } from './dead-letter.ts';
-import { keyQueueOf, whileKeysMove } from './dead-letter-queue.ts';
+import { keyQueueIn, keyQueueOf, whileKeysMove } from './dead-letter-queue.ts';
 
 const NAMED_QUEUE_REFUSALS: ReadonlySet<string> = new Set(['QUEUES_CLOSED', 'QUEUE_NOT_FOUND']);
 
@@ -109,10 +109,12 @@ export class Replayer {
 
   /** @returns null if no ordering key decides about the queue */
   async #sendToKey(letter: DeadLetter, topic: string, message: ReplayMessage): Promise<ReplayedLetter | null> {
-    if (topic !== letter.origin.topic) return null;
+    const { shardingKey } = message;
+    if (shardingKey === undefined) return null;
 
     return whileKeysMove(this.#core, async () => {
-      const queue = await keyQueueOf(this.#core, letter);
+      const isOwnTopic = topic === letter.origin.topic;
+      const queue = await (isOwnTopic ? keyQueueOf(this.#core, letter) : keyQueueIn(this.#core, topic, shardingKey));
       return queue === null ? null : this.#store(letter, queue, message);
     });
   }

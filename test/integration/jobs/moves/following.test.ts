@@ -277,6 +277,27 @@ describe('a dead letter whose key has moved', () => {
     return { queue, letters, expectOnePlaceForEachKey };
   }
 
+  test('is replayed into another topic in the queue that its key has there', () =>
+    inLab(async (lab) => {
+      const { letters } = await lettersIn(lab);
+      const stream = await streamIn(lab, ['a']);
+      await stream.send('before');
+
+      const replayAll = async (): Promise<void> => {
+        for (const letter of (await letters.list()).letters) await letters.replay(letter, { topic: 's' });
+      };
+      await Promise.all([replayAll(), lab.topics.update('s', { queues: 3 })]);
+      await stream.reach('x');
+      stream.runs.length = 0;
+
+      await lab.topics.update('s', { queues: 3 }, ['b']);
+      await replayAll();
+      await stream.send('after');
+      await Promise.all([stream.reach('x'), stream.reach('after')]);
+      expect(stream.placesOf('x')).toEqual(stream.placesOf('after'));
+      expect(stream.refused).toEqual([]);
+    }));
+
   test('is retried in its new queue of the same broker group, also during the seal', () =>
     inLab(async (lab) => {
       const { queue, expectOnePlaceForEachKey } = await lettersIn(lab);
