@@ -36,6 +36,8 @@ const topicDescription = map({
   shifts: optional(list(u53)),
   /** The job queue has left this broker group, by a move of its own or with a drain. */
   movedAway: optional(oneOf('move', 'drain')),
+  /** A change has moved its keys, and has not yet brought all delayed messages and schedules to their new queues. */
+  isUnsettled: optional(bool),
 });
 export type TopicDescription = Value<typeof topicDescription>;
 

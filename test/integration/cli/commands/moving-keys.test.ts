@@ -1,4 +1,12 @@
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
+import { type GroupPort, groupsOf } from '../../../../src/client/admin/every-group.ts';
+import { topicsOf } from '../../../../src/client/admin/topics/topic-admin.ts';
+import { openCore } from '../../../../src/client/open-core.ts';
+import { LedgerError } from '../../../../src/protocol/errors.ts';
+import { Op } from '../../../../src/protocol/operations.ts';
 import { TestCluster } from '../../e2e/test-cluster.ts';
 
 test('topic update names the producers that it cannot stop, group explain shows the wait, and group end-wait ends it', async () => {
@@ -56,4 +64,37 @@ test('the commands that move keys accept --keep-order and --yes, and their help 
     expect(await cluster.cli(...args, '--keep-order', '--yes')).toMatchObject({ exit: 0, stderr: '' });
     expect((await cluster.cli(...args, '--help')).stdout).not.toMatch(/--keep-order|--yes/);
   }
+});
+
+test('definitions apply continues a change that has left delayed messages behind', async () => {
+  const cluster = await TestCluster.start({}, { groups: 1, replicas: 1 });
+  onTestFinished(() => cluster.stop());
+  const directory = await mkdtemp(join(tmpdir(), 'ledgermq-'));
+  onTestFinished(() => rm(directory, { recursive: true }));
+  const topic = 'orders';
+  const client = cluster.client({ logger: false });
+  await client.admin().createTopic(topic, { queues: 1 });
+  await client.jobs(topic).register();
+  const producer = client.producer();
+  const sent = await Promise.all(
+    Array.from('abcd', (orderingKey) => producer.send({ topic, orderingKey, body: '', delayMs: 3_600_000 })),
+  );
+  const file = join(directory, 'definitions.json');
+  await writeFile(file, JSON.stringify({ topics: [{ name: topic, queues: 2 }] }));
+
+  const core = openCore({ endpoints: cluster.local.endpoints, logger: false }, 'test');
+  onTestFinished(() => core.close());
+  const port = groupsOf(core);
+  const askLeader: GroupPort['askLeader'] = (brokerName, op, ...rest) =>
+    op === Op.moveJobsOut ? Promise.reject(new LedgerError('CLOSED')) : port.askLeader(brokerName, op, ...rest);
+  await expect(topicsOf(core, { ...port, askLeader }).update(topic, { queues: 2 })).rejects.toThrow('has changed, but');
+
+  expect(await cluster.cli('definitions', 'apply', file)).toMatchObject({
+    exit: 0,
+    stdout: expect.stringContaining('have not followed their keys'),
+  });
+  expect(await cluster.cli('definitions', 'diff', file)).toMatchObject({ exit: 0 });
+  for (const { msgId } of sent) await client.jobs(topic).runNow(msgId);
+  const [described] = await client.admin().topics([topic]);
+  expect(described?.queues.map(({ maxOffset }) => maxOffset)).toEqual([2, 2]);
 });

@@ -83,7 +83,7 @@ function isAsWanted(
   described: readonly TopicDescription[],
   brokerName: string,
 ): boolean {
-  if (described.length === 0) return false;
+  if (described.length === 0 || described.some(({ isUnsettled }) => isUnsettled)) return false;
   const known = newestRecord(topic, described);
   const place = known.placement.find((each) => each.brokerName === brokerName);
   const isEverywhere = described.filter(({ version }) => version === known.version).length >= known.placement.length;
