@@ -31,6 +31,8 @@ export const moveStatus = operation(240, {
         mayExist: bool,
         /** The broker groups that take the topic's sends, as this one knows them. */
         openGroups: list(name),
+        /** Schedules of this open group must follow their ordering keys to another. */
+        hasSchedules: optional(bool),
         /** Names the hold for `moveSettle`. */
         hold: optional(u53),
       }),
@@ -40,7 +42,8 @@ export const moveStatus = operation(240, {
 
 /**
  * If the record after `version` moves the topic's keys, the broker group holds back the delayed messages that are then
- * in the wrong queue, until `moveSettle`. It also needs Pub and Sub if the topic has delayed messages.
+ * in the wrong queue, until `moveSettle`. It also needs Pub and Sub if the topic has delayed messages, or
+ * schedules with an ordering key.
  */
 export const moveArm = operation(246, {
   needs: { topic: 'Update' },
@@ -50,7 +53,10 @@ export const moveArm = operation(246, {
   response: empty,
 });
 
-/** Ends a hold after a walk over all timers. It has no effect if the hold was renewed since `moveStatus` named it. */
+/**
+ * Ends a hold after a walk over all timers. It has no effect if the hold was renewed since `moveStatus` named it, or if
+ * schedules must still move.
+ */
 export const moveSettle = operation(247, {
   needs: { topic: 'Update' },
   answeredBy: 'currentLeader',
