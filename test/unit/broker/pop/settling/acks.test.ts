@@ -38,6 +38,14 @@ test('a range that ends beyond the largest offset has expired receipts', async (
   });
 });
 
+test('a skipped range that ends beyond the largest offset records no skipped job', async () => {
+  const { broker, worker, popped } = await holding(1);
+  const request = rangesOf(popped, [Number.MAX_SAFE_INTEGER, 6]);
+  const ranges = request.ranges.map((range) => ({ ...range, isSkipped: true }));
+  expect(broker.ask(worker, Op.popAckRanges, { ...request, ranges })).toEqual({ expired: [0, 1, 2, 3, 4, 5] });
+  expect(broker.machine.pop.skipped.jobs.runCount).toBe(0);
+});
+
 test('ranges have a limit', async () => {
   const { broker, worker, popped } = await holding(1);
   expect(broker.ask(worker, Op.popAckRanges, rangesOf(popped, [0, MAX_POP_RECEIPTS], [0, 1]))).toBe('BAD_REQUEST');
