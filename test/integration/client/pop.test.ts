@@ -17,11 +17,11 @@ test('a message that cannot be decoded keeps nobody from those that were popped 
   const broken = { body: Uint8Array.of(2), bornTimeMs: 1, properties: Uint8Array.of(4, 0, 0, 1) };
   const header = { producerId: 0, producerEpoch: 0, firstSequence: 0, idHigh: new Uint8Array(8), idLow: 0 };
   const { bytes } = encodeBatch([sound, broken, { ...sound, tag: 'b' }], header);
-  const acked: number[] = [];
-  const askLeader = async (_brokerName: string, op: number, request: { receipts: { offset: number }[] }) => {
-    if (op === Op.popAck) {
-      acked.push(...request.receipts.map(({ offset }) => offset));
-      return { body: { errors: request.receipts.map(() => 0) } };
+  const acked: object[] = [];
+  const askLeader = async (_brokerName: string, op: number, request: { ranges: object[] }) => {
+    if (op === Op.popAckRanges) {
+      acked.push(...request.ranges);
+      return { body: { expired: [] } };
     }
     const batches = [{ baseOffset: 0, logTimeMs: 1, position: 0, sizeBytes: bytes.length, reference: null }];
     return {
@@ -51,7 +51,7 @@ test('a message that cannot be decoded keeps nobody from those that were popped 
     [0, true],
     [1, false],
   ]);
-  expect(acked).toEqual([2]);
+  expect(acked).toEqual([{ queueId: 0, checkpoint: 7, offset: 2, count: 1, isSkipped: true }]);
 });
 
 // After a timeout the next pop must ask for less. Otherwise pops hide messages that never arrive, until all are dead

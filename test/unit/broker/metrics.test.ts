@@ -75,13 +75,14 @@ describe('what the broker reports to its metrics', () => {
       for (let i = 0; i < 10; i++) broker.sent(timers.session, 'T', 0, makeBatch({ bodyBytes: 14_000 }));
     };
     // Retention copies a few waiting messages, but not a log that is full of them.
-    for (let i = 0; i < 20; i++) timers.send({ delayMs: 2 * DAY }, { bodyBytes: 14_000 });
+    for (let i = 0; i < 20; i++) timers.send({ delayMs: DAY / 24 }, { bodyBytes: 14_000 });
     timers.command({ type: 'setSetting', name: 'retentionMs', value: 1 });
     await timers.pass(60_000);
     const newest = Math.floor(broker.machine.endPosition / SEGMENT) * SEGMENT;
     expect(broker.machine.startPosition()).toBe(0);
     expect(pinned()).toBe(newest);
-    await timers.pass(2 * DAY, DAY);
+    // After 90 minutes, the leader would end the open segment by its age.
+    await timers.pass(DAY / 24, DAY / 48);
     await timers.pass(60_000);
     // Delivered by reference: the bytes are pinned until the segment of the delivery is deleted, and that one is still
     // being written.

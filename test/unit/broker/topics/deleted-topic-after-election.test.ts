@@ -18,7 +18,7 @@ const deleted: TopicRecord = { ...ORDERS, version: 2, deleted: true };
 /** @returns the proposals of group b's new leader, which has no record of the topic and has received this gossip */
 function proposedBy(applied: readonly AppliedTopic[]): object[] {
   const topics = { record: () => null, gone: () => null, allGone: () => [] };
-  const state = { brokerName: 'b', topics, pastTopics: { has: () => false } };
+  const state = { brokerName: 'b', topics, pastTopics: { has: () => false }, givenUp: new Set() };
   return proposedOnHearing(state, 'b', applied);
 }
 

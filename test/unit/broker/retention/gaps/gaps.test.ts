@@ -235,6 +235,13 @@ describe('gaps are no messages', () => {
     jobs.place('g', 2);
     expect([await jobs.list('waiting'), await jobs.lag('g')]).toEqual([[4, 5, 8], 3]);
     jobs.finishExcept([]);
+    // The reset has skipped job 1, so no handler has finished it.
+    expect([await jobs.list('finished'), await jobs.lag('g')]).toEqual([[8, 5, 4], 0]);
+  });
+
+  test('for the list of finished jobs', async () => {
+    const jobs = await thinnedJobs();
+    jobs.finishExcept([]);
     expect([await jobs.list('finished'), await jobs.lag('g')]).toEqual([OLD.toReversed(), 0]);
   });
 
