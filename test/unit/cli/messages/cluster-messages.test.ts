@@ -26,6 +26,7 @@ test.each([
   const disks = new SmallDisks();
   const thin = (to: number): void =>
     disks.run({ type: 'thin', topicId: 1, queueId: 0, to, wantedFrom: to, cause: 'age' });
+  disks.broker.markRead('jobs');
   disks.sendJobs(10);
   disks.fill(3);
   thin(3);

@@ -35,7 +35,10 @@ export function* removedRuns(
 
   // A backlog begins behind its removed jobs, but the batch of its first job may have some.
   const followsRemoved = backlogs.some(({ group }) => pop.removed.of(placeOf(group, queue))?.has(first - 1) === true);
-  let runs: Bounds = [owner === null && !followsRemoved ? first : minOffset, end];
+  const start = owner === null && !followsRemoved ? first : minOffset;
+  if (start >= end) return [];
+
+  let runs: Bounds = [start, end];
   if (owner !== null) {
     const letters = yield* retries.removedLetters(owner, budget);
     runs = yield* common(runs, letters, budget);
