@@ -3,7 +3,10 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { MAX_SEND_DELAY_MS } from '../../../../src/base/delay-table.ts';
 import { WaitingReferences } from '../../../../src/broker/delay/waiting-references.ts';
 import { StateLimits } from '../../../../src/broker/limits.ts';
+import type { DeliveryReference } from '../../../../src/broker/references/state/delivery.ts';
 import { delayCause } from '../../../../src/broker/refusals/delay-cause.ts';
+import { needOfTimer, reducedBytes } from '../../../../src/broker/retention/relocation/needs.ts';
+import { ENTRY_HEADER_BYTES } from '../../../../src/log/layout.ts';
 import { compressor } from '../../../../src/protocol/body-codecs.ts';
 import { ERRORS } from '../../../../src/protocol/errors.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
@@ -214,15 +217,12 @@ describe('a reminder that retention has passed', () => {
     expect([await log.bodies(), timers.referenceCounts.pack()]).toEqual([[3, 2], []]);
   });
 
-  test.each([
-    [1, 1],
-    [10, 0],
-  ])('stays in its compressed batch until half of that is cancelled: %i of 20 leave %i', async (cancelled, left) => {
-    const log = new FilledLog();
+  /** Twenty reminders. */
+  function compressedBatch(bornTimeMs: number): Uint8Array {
     const noise = (i: number) => createHash('sha512').update(`${i}`).digest();
     const messages = Array.from({ length: 20 }, (_, i) => ({
       body: Buffer.concat([noise(i), Buffer.alloc(300)]),
-      bornTimeMs: log.now,
+      bornTimeMs,
     }));
     const deferral = { flag: BatchFlag.delayMs, delay: 100 * DAY };
     const header = {
@@ -233,15 +233,25 @@ describe('a reminder that retention has passed', () => {
       idLow: 0,
       deferral,
     };
-    log.broker.sent(
-      log.session,
-      'T',
-      0,
-      encodeBatch(messages, header, 0, 0, 20, undefined, compressor(1)).bytes.slice(),
-    );
+    return encodeBatch(messages, header, 0, 0, 20, undefined, compressor(1)).bytes.slice();
+  }
+
+  test.each([
+    [1, true],
+    [10, false],
+  ])('stays in its compressed batch on crowded disks until half is cancelled: %i of 20, %s', (cancelled, isWhole) => {
+    const batch = compressedBatch(1);
+    const reference = { sizeBytes: ENTRY_HEADER_BYTES + batch.length, count: 20 } as DeliveryReference;
+    const need = needOfTimer(reference, [...Array(cancelled).keys()]);
+    expect(reducedBytes([need], batch, false) === null).toBe(isWhole);
+  });
+
+  test.each([1, 10])('leaves its compressed batch on disks with room: %i of 20 are cancelled', async (cancelled) => {
+    const log = new FilledLog();
+    log.broker.sent(log.session, 'T', 0, compressedBatch(log.now));
     for (let low = 0; low < cancelled; low++) await cancel(log, low);
     await log.fill(6);
-    expect([log.start > 0, log.broker.machine.timers.cancelled.messages]).toEqual([true, left]);
+    expect([log.start > 0, log.broker.machine.timers.cancelled.messages]).toEqual([true, 0]);
     await skip(log, 100 * DAY);
     expect(log.delivered()).toBe(20 - cancelled);
   });
