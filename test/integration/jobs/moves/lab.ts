@@ -64,5 +64,5 @@ async function labOf(cluster: Cluster) {
 }
 
 export type Lab = Awaited<ReturnType<typeof labOf>>;
-export const inLab = (run: (lab: Lab) => Promise<void>, seed = 1) =>
-  simulate(seed, GROUPS, async (cluster) => run(await labOf(cluster)));
+export const inLab = (run: (lab: Lab) => Promise<void>, seed = 1, settings: object = {}) =>
+  simulate(seed, GROUPS, async (cluster) => run(await labOf(cluster)), settings);
