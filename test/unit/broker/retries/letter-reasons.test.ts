@@ -13,21 +13,22 @@ class LetterLog extends FilledLog {
     this.command({ type: 'setSetting', name: 'deadLetterMs', value: 20 * DAY });
   }
 
-  /** Makes one dead letter. */
-  async bury(reason?: string): Promise<void> {
-    const offset = this.#letters++;
-    this.broker.sent(this.session, 'T', 0, makeBatch({ idLow: offset }));
+  /** Makes dead letters of one batch. @returns their offsets */
+  async bury(reason?: string, count = 1): Promise<number[]> {
+    const offsets = Array.from({ length: count }, () => this.#letters++);
+    this.broker.sent(this.session, 'T', 0, makeBatch({ idLow: this.#letters - count, count }));
     const member = { group: 'g', member: 'a@1' };
     const join = { ...member, topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 10_000, retries: true };
     const { queues } = (await this.ask(Op.groupJoin, join)) as Assignment;
     const epoch = queues.find(({ topic, queueId }) => topic === 'T' && queueId === 0)?.epoch;
-    const messages = [{ offset, delayLevel: -1, delayMs: 0, attempts: 1 }];
+    const messages = offsets.map((offset) => ({ offset, delayLevel: -1, delayMs: 0, attempts: 1 }));
     const request = { ...member, topic: 'T', queueId: 0, epoch, maxReconsumeTimes: 16, messages, reason };
-    expect(await this.ask(Op.sendBack, request)).toEqual({ errors: [0] });
+    expect(await this.ask(Op.sendBack, request)).toEqual({ errors: offsets.map(() => 0) });
+    return offsets;
   }
 
   marks(): Promise<unknown> {
-    return this.ask(Op.deadLetterMarks, { group: 'g', from: 0, to: 9 });
+    return this.ask(Op.deadLetterMarks, { group: 'g', from: 0, to: Math.max(9, this.#letters) });
   }
 
   async reasons(): Promise<string[]> {
@@ -52,6 +53,20 @@ test('a reason lasts as long as its letter, through several relocations', async 
   log.expectTheSameElsewhere();
   await log.fill(12);
   expect([await log.reasons(), log.inTable]).toEqual([[], []]);
+});
+
+test('the letters around thousands of removed ones keep their reasons and marks', async () => {
+  const log = new LetterLog();
+  await log.bury('first');
+  for (let batch = 0; batch < 84; batch++) {
+    log.command({ type: 'deadLetterRemove', group: 'g', offsets: await log.bury('removed', 50) });
+  }
+  log.command({ type: 'deadLetterMark', group: 'g', offsets: await log.bury('last') });
+
+  await log.fill(5);
+  expect(await log.reasons()).toEqual(['0 a@1 first', '4201 a@1 last']);
+  expect(await log.marks()).toMatchObject({ marks: [{ offset: 4_201, replays: 1 }] });
+  log.expectTheSameElsewhere();
 });
 
 test('the answer says which of the letters are deleted', async () => {

@@ -84,6 +84,16 @@ export class Gaps {
     }
   }
 
+  /** The parts of [from, to) that are not deleted, ascending. They end after `maxOffsets`. */
+  *outside(from: number, to: number, maxOffsets: number): Iterable<readonly [start: number, end: number]> {
+    for (let start = this.skip(from), left = maxOffsets; start < to && left > 0; ) {
+      const end = Math.min(to, this.firstFrom(start), start + left);
+      yield [start, end];
+      left -= end - start;
+      start = this.skip(end);
+    }
+  }
+
   /** The offset at which the gap after so many others begins, counted from `from` on; Infinity if there is none. */
   startAfter(from: number, gaps: number): number {
     return this.bounds[2 * ((placeIn(this.bounds, from) >> 1) + gaps)] ?? Number.POSITIVE_INFINITY;
