@@ -22,7 +22,7 @@ export function countLeft(from: number, to: number, { gaps, removed, sentBack }:
 
   if (removed !== undefined) {
     passed += removed.countBelow(to) - removed.countBelow(from);
-    // Only a group that has moved back has gaps ahead, so the usual count takes no step for each run.
+    // Only old removals and resets leave gaps ahead of a group, so the usual count takes no step for each run.
     for (const [start, end] of deleted === 0 ? [] : removed.runs(from)) {
       if (start >= Math.min(to, gaps.end)) break;
       passed -= gaps.countBetween(Math.max(from, start), Math.min(to, end));

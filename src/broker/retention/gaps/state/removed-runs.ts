@@ -5,12 +5,14 @@
 
 import type { Budget, Task } from '../../../../base/task.ts';
 import { DLQ_TOPIC_PREFIX, isDlqTopic } from '../../../../protocol/names.ts';
+import type { ReadonlyRuns } from '../../../pop/state/offset-runs.ts';
 import { placeOf } from '../../../pop/state/pop-queue.ts';
 import type { PopTable } from '../../../pop/state/pop-table.ts';
 import type { Retries } from '../../../retries/state/retries.ts';
 import type { QueueState } from '../../../topics/state/topics.ts';
 import type { Backlog } from '../../backlog/state/backlogs.ts';
 import { Gaps } from './gaps.ts';
+import { thinned } from './thinned.ts';
 
 export interface Removals {
   readonly pop: PopTable;
@@ -18,9 +20,9 @@ export interface Removals {
 }
 
 /** The first offset and the end of each run, ascending. Runs may touch, but do not overlap. */
-export type Bounds = readonly number[];
+export type Bounds = ArrayLike<number>;
 
-/** The offsets before `to` that each backlog has removed, or begins behind. */
+/** The offsets before `to` that each backlog has removed or finished; none if nothing is removed there. */
 export function* removedRuns(
   { pop, retries }: Removals,
   queue: QueueState,
@@ -29,34 +31,33 @@ export function* removedRuns(
   budget: Budget,
 ): Task<Bounds> {
   const { topic, minOffset, nextOffset } = queue;
-  const owner = isDlqTopic(topic.name) ? topic.name.slice(DLQ_TOPIC_PREFIX.length) : null;
-  const first = backlogs.reduce((least, { from }) => Math.min(least, from), nextOffset);
   const end = Math.min(to, nextOffset);
+  const owner = isDlqTopic(topic.name) ? topic.name.slice(DLQ_TOPIC_PREFIX.length) : null;
+  const readers = backlogs.filter(({ group }) => group !== owner);
+  const removedBy = ({ group }: Backlog): ReadonlyRuns | undefined => pop.removed.of(placeOf(group, queue));
 
-  // A backlog begins behind its removed jobs, but the batch of its first job may have some.
-  const followsRemoved = backlogs.some(({ group }) => pop.removed.of(placeOf(group, queue))?.has(first - 1) === true);
-  const start = owner === null && !followsRemoved ? first : minOffset;
-  if (start >= end) return [];
+  let runs: Bounds = [minOffset, end];
+  if (owner !== null) runs = yield* common(runs, yield* retries.removedLetters(owner, budget), budget);
+  else if (!readers.some((backlog) => (removedBy(backlog)?.firstFrom(minOffset) ?? end) < end)) return [];
 
-  let runs: Bounds = [start, end];
-  if (owner !== null) {
-    const letters = yield* retries.removedLetters(owner, budget);
-    runs = yield* common(runs, letters, budget);
-  }
-
-  for (const { group, from } of backlogs) {
-    if (group === owner || runs.length === 0) continue;
-    const passed = [0, from];
-    const removed = pop.removed.of(placeOf(group, queue))?.copy() ?? [];
-    for (let at = 0; at < removed.length; at += 2) {
-      const runEnd = removed[at] as number;
-      const runStart = removed[at + 1] as number;
-      if (runEnd > from) passed.push(Math.max(from, runStart), runEnd);
-      if (budget.shouldYield(1)) yield;
-    }
-    runs = yield* common(runs, passed, budget);
+  for (const backlog of readers) {
+    if (runs.length === 0) break;
+    const removed = yield* boundsOf(removedBy(backlog), budget);
+    const finished = yield* thinned(queue, [backlog], end, budget);
+    const passed = yield* withRuns(finished, removed, budget);
+    runs = yield* common(runs, passed.bounds, budget);
   }
   return runs;
+}
+
+function* boundsOf(runs: ReadonlyRuns | undefined, budget: Budget): Task<Bounds> {
+  const endsFirst = runs?.copy() ?? [];
+  const bounds: number[] = [];
+  for (let at = 0; at < endsFirst.length; at += 2) {
+    bounds.push(endsFirst[at + 1] as number, endsFirst[at] as number);
+    if (budget.shouldYield(1)) yield;
+  }
+  return bounds;
 }
 
 function* common(a: Bounds, b: Bounds, budget: Budget): Task<Bounds> {

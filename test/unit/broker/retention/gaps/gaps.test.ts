@@ -154,6 +154,36 @@ describe('a trim', () => {
   });
 });
 
+describe('a removed job', () => {
+  const remove = (jobs: Jobs, group: string, ...offsets: number[]): void => {
+    for (const offset of offsets) jobs.run({ type: 'popRemove', group, ...PLACE, offset });
+  };
+  const waitingJobs = (...groups: string[]): Jobs => {
+    const jobs = new Jobs();
+    jobs.sendJobs(ALL.length);
+    for (const group of groups) jobs.place(group, 0);
+    return jobs;
+  };
+
+  test('becomes a gap once each group has removed or finished it', async () => {
+    const jobs = waitingJobs('g', 'h');
+    remove(jobs, 'g', 2, 4, 5, 7);
+    remove(jobs, 'h', 2, 3);
+    jobs.finishExcept([0, 4], 'h');
+    await jobs.trim();
+    expect([[...jobs.queue.gaps.bounds], await jobs.lag('g'), await jobs.lag('h')]).toEqual([[2, 3, 5, 6, 7, 8], 6, 2]);
+    jobs.expectSameElsewhere();
+  });
+
+  test('stays for an extended retention', async () => {
+    const jobs = waitingJobs('g');
+    jobs.run({ type: 'retentionSet', name: 'jobs', retentionMs: 30 * DAY, maxBytes: SEGMENT });
+    remove(jobs, 'g', 2);
+    await jobs.trim();
+    expect([jobs.queue.messageCount, jobs.drops]).toEqual([ALL.length, []]);
+  });
+});
+
 describe('an extended retention', () => {
   test('keeps finished jobs until its time has ended', async () => {
     const jobs = new Jobs();
@@ -319,6 +349,14 @@ test.each([
   const answer = await jobs.ask(Op.sendBack, { ...owner, topic: 'jobs', queueId: 0, maxReconsumeTimes: 9, messages });
   expect([answer.errors, jobs.queue.gaps.has(2), jobs.state.timers.wheel.pending]).toEqual([[error], true, pending]);
   expect(await jobs.ask(Op.jobCount, { topic: 'jobs', group: 'stream' })).toMatchObject({ waiting: 1 });
+});
+
+test('a backlog may end between the plan and its gaps', () => {
+  const jobs = new Jobs();
+  jobs.sendJobs(10);
+  jobs.finishExcept([]);
+  jobs.run({ ...THIN, to: 6 });
+  expect([[...jobs.queue.gaps.bounds], jobs.queue.messageCount]).toEqual([[0, 6], 4]);
 });
 
 test('gaps are prepared in steps, which change nothing', () => {

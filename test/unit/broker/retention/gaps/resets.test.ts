@@ -10,7 +10,7 @@ import { SmallDisks } from '../backlog/small-disks.ts';
 const range = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, i) => from + i);
 
 test.each(seedsOr(seedsFrom(1, 12)))(
-  'seed %i: two groups finish jobs and move back, also during trims, and lose none',
+  'seed %i: two groups finish and remove jobs and move back, also during trims, and lose none',
   async (seed) => {
     const prng = new Prng(seed);
     const draw = (below: number): number => prng.u32() % below;
@@ -18,6 +18,7 @@ test.each(seedsOr(seedsFrom(1, 12)))(
     const { broker, session, state } = disks;
     const queue = state.topics.queue(1, 0) as QueueState;
     const unfinished = { g: new Set<number>(), h: new Set<number>() };
+    const removed = { g: new Set<number>(), h: new Set<number>() };
     /** The first offset of each job's batch. */
     const bases: number[] = [];
     const work = (group: 'g' | 'h', percent: number): void => {
@@ -35,11 +36,18 @@ test.each(seedsOr(seedsFrom(1, 12)))(
       disks.run({ type: 'popAck', receipts });
       for (const [, , , , offset] of receipts) unfinished[group].delete(offset);
     };
+    const removeSome = (group: 'g' | 'h'): void => {
+      for (const offset of [...unfinished[group]].filter((at) => at % 5 === 0 && draw(2) === 0)) {
+        disks.run({ type: 'popRevoke', group, topicId: 1, queueId: 0, offset });
+        unfinished[group].delete(offset);
+        removed[group].add(offset);
+      }
+    };
     const moveBack = (group: 'g' | 'h'): void => {
       broker.replica.settle();
       disks.place(group, queue.minOffset);
       for (const offset of range(queue.minOffset, queue.nextOffset))
-        if (queue.gaps.skip(offset) === offset) unfinished[group].add(offset);
+        if (!queue.gaps.has(offset) && !removed[group].has(offset)) unfinished[group].add(offset);
     };
     moveBack('g');
     moveBack('h');
@@ -53,7 +61,8 @@ test.each(seedsOr(seedsFrom(1, 12)))(
           for (const set of Object.values(unfinished)) set.add(offset);
         }
       }
-      work('g', 80);
+      for (const group of ['g', 'h'] as const) removeSome(group);
+      if (draw(2) === 0) work('g', 80);
       work('h', 95);
       disks.fill(1 + draw(2));
       disks.beginCheck(1 + draw(3));
