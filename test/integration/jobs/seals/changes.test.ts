@@ -268,14 +268,17 @@ test('a change fails if only the decider knows of a reopening, and then dies', (
     setCut(true);
     void lab.interrupted((at) => at === 1 && new Promise(() => {})).update(topic, { queues: 3 });
     await lab.sleep(SEAL_MS + 1_000);
-    const command = lab.interrupted((at) => at === 1 && lab.kill('a'));
+    const steps: number[] = [];
+    const command = lab.interrupted((_, op) => steps.push(op) === 2 && lab.kill('a'));
     await expect(command.update(topic, { queues: 5 })).rejects.toThrow('have not moved');
+    expect(steps).toEqual([Op.topicPut, Op.topicPut]);
 
     lab.start('a');
     await lab.sleep(2 * SEAL_MS);
     setCut(false);
     await lab.sleep(120_000);
-    expect(await queuesOf(lab)).toEqual(range(2).map(() => [3, 2]));
+    // The second command has found the older record before its first seal, so the topic was reopened only once.
+    expect(await queuesOf(lab)).toEqual(range(2).map(() => [2, 2]));
   }));
 
 test('a move that an update overtakes leaves all broker groups with one record', () =>
