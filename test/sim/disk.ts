@@ -418,7 +418,8 @@ class MountedDisk implements Disk {
     return (
       this.#dead<{ freeBytes: number; totalBytes: number }>() ??
       this.#disk.operate(this.#owner, 0, false, () => {
-        const totalBytes = this.#disk.capacityBytes;
+        // A share of Infinity is not a number, and retention would take that for a full disk.
+        const totalBytes = Math.min(this.#disk.capacityBytes, 2 ** 50);
         return { freeBytes: this.#disk.faults.full ? 0 : Math.max(0, totalBytes - this.#disk.usedBytes()), totalBytes };
       })
     );

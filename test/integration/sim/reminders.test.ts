@@ -27,8 +27,7 @@ test.each(seedsOr([1]))(
   async (seed) => {
     const isFull = REMINDERS >= FULL_REMINDERS;
     const { writtenTimes, longestTurnMs } = await quietMonth(seed, isFull ? FULL_REMINDERS : FULL_REMINDERS / 32);
-    // The padding of each day's small writes does not shrink with the reminders.
-    expect(writtenTimes).toBeLessThanOrEqual(isFull ? 10 : 12);
+    expect(writtenTimes).toBeLessThanOrEqual(10);
     // The bound of a leader. Processor time does not depend on the machine's other work.
     expect(longestTurnMs).toBeLessThanOrEqual(100);
   },
