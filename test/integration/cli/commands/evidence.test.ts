@@ -176,7 +176,7 @@ describe('evidence, with users and TLS', SLOW, () => {
     expect((await broker.cli('archive', 'sync')).stderr).toContain('group b');
     expect(await broker.cli('cluster', 'remove', 'b', '--force')).toMatchObject({
       exit: 0,
-      stdout: 'removed b: 1 topics changed\n',
+      stdout: 'removed b: 1 topic changed\n',
     });
     expect(await broker.client.producer().send({ topic: 'spread', body: 'x' })).toMatchObject({ brokerName: 'a' });
     expect(await broker.cli('quota', 'list')).toMatchObject({ exit: 0 });

@@ -62,7 +62,7 @@ test('drain moves a schedule, and the stopped replica shows its message', async 
     '--start-at',
     '+30d',
   );
-  expect((await cluster.cli('cluster', 'drain', source as string)).stdout).toContain('1 schedules moved');
+  expect((await cluster.cli('cluster', 'drain', source as string)).stdout).toContain('1 schedule moved');
   const { brokerName } = await cluster.json('schedule', 'run', 'far');
   expect(brokerName).not.toBe(source);
   const queue = { topic: 'jobs', brokerName: brokerName as string, queueId: 0 };

@@ -51,7 +51,7 @@ test('a job queue gets one broker group, and another one in a drain', async () =
 
   expect(await cluster.cli('cluster', 'drain', 'a')).toMatchObject({
     exit: 0,
-    stdout: 'drained a: 2 topics changed, 1 schedules moved\n',
+    stdout: 'drained a: 2 topics changed, 1 schedule moved\n',
   });
   expect([await openGroups('mails'), await openGroups('wide')]).toEqual([['b'], ['b']]);
   expect(await mails.add('next')).toMatchObject({ brokerName: 'b' });
