@@ -443,6 +443,13 @@ describe('topics over several broker groups', () => {
     expect((await topics.create('later', wanted)).record.placement.map(({ brokerName }) => brokerName)).toContain('b');
   });
 
+  test('a drain blames the other groups if they are down, and not a topic that it could move there', async () => {
+    const { topics, down } = cluster();
+    await topics.create('alone', wanted, ['a']);
+    down.add('b').add('c');
+    await expect(topics.drain('a')).rejects.toMatchObject({ code: 'NO_ROUTE' });
+  });
+
   test('a restored group warns when it takes over the deletion of a topic', async () => {
     const { topics, group, down, vine, pass } = cluster();
     await topics.create('T', wanted);
