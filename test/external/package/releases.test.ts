@@ -18,8 +18,13 @@ import { ROOT } from './ten-lines.ts';
 
 /** The last release, 0.7.0. */
 const RELEASE = 'level-13';
-/** Changes of types that are intended. The changelog lists them. */
-const CHANGED = ['write SqliteDatabase', 'read ClientCredentials.secret', 'read ClientCredentials.ifOffered'];
+/** Changes of types that are intended. The changelog lists them, except the simulator's disk for FileOffsetStore. */
+const CHANGED = [
+  'new FileOffsetStore',
+  'write SqliteDatabase',
+  'read ClientCredentials.secret',
+  'read ClientCredentials.ifOffered',
+];
 /** Examples that print measurements or dates. */
 const VARYING = /answering-sooner|from-bullmq|log-collection|peak-shaving|recurring|scaling-out|webhooks/;
 const EXAMPLES_AT_ONCE = 4;
