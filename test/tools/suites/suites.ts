@@ -99,7 +99,7 @@ export const OTHERS = {
   volumes: { tests: external('volumes') },
   prometheus: { tests: external('prometheus', 'browser/health.test.ts'), packages: ['prometheus', 'chromium'] },
   ingress: { tests: external('ingress'), packages: ['nginx-light', 'curl', 'python3'] },
-  browser: { tests: external('browser'), packages: ['chromium'] },
+  browser: { tests: external('browser'), packages: ['chromium', 'nginx-light'] },
   'rocketmq-grpc': {
     tests: external('rocketmq-clients'),
     packages: [...CLIENT_PACKAGES, 'nginx-light'],
