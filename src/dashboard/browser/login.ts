@@ -2,7 +2,7 @@ import { h, type JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { logIn, type RequestError, storeToken } from './connection.ts';
 import { Failed } from './dialog.ts';
-import { sessionChanged } from './session.ts';
+import { lastSession, sessionChanged } from './session.ts';
 
 /** Asks for what the broker needs to show the cluster. */
 export function LoginForm({ kind }: { readonly kind: 'password' | 'token' }): JSX.Element {
@@ -28,6 +28,7 @@ export function LoginForm({ kind }: { readonly kind: 'password' | 'token' }): JS
     'form',
     { class: 'panel login', onSubmit: (event: Event) => void submit(event) },
     h('h1', null, isToken ? 'Enter the token' : 'Log in'),
+    h(Interruption, null),
     h(
       'p',
       { class: 'secondary' },
@@ -66,6 +67,14 @@ export function LoginForm({ kind }: { readonly kind: 'password' | 'token' }): JS
     h(Failed, { error }),
     h('button', { type: 'submit', class: 'main', disabled: isRunning }, submitLabel(isRunning, isToken)),
   );
+}
+
+/** A bulk runs in steps that the page asks for, so it stops with the session. */
+function Interruption(): JSX.Element | null {
+  const { hasEnded, hadDialog } = lastSession;
+  if (!hasEnded && !hadDialog) return null;
+  const rest = hadDialog ? ' If the open dialog had begun its action, a part may be left to do. Check the list.' : '';
+  return h('div', { class: 'strip', role: 'status' }, `Your session has ended.${rest}`);
 }
 
 function submitLabel(isRunning: boolean, isToken: boolean): string {
