@@ -50,7 +50,7 @@ async function check(context: Context, flags: ClientFlags): Promise<void> {
   const rows = brokerGroups.map(({ brokerName, leader, votersUp, voters, diskUsed, sends }) => [
     brokerName,
     leader,
-    `${votersUp}/${voters}`,
+    votersUp === 0 ? 'none' : `${votersUp}/${voters}`,
     diskUsed === null ? null : Math.round(diskUsed * 100),
     sends?.count ?? null,
     sends?.p99Ms || null,

@@ -1,17 +1,17 @@
 import { consumerCountOf } from '../../client/admin/group-merge.ts';
 import { isReservedTopic } from '../../protocol/names.ts';
 import { MAX_WATCHED } from '../../protocol/operations/job-health.ts';
-import type { GroupPage, GroupRow, GroupsPage, ListedGroup } from '../api/groups.ts';
+import type { GroupPage, GroupQueueRow, GroupRow, GroupsPage, ListedGroup } from '../api/groups.ts';
 import { evidenceAbout } from '../diagnosis/evidence.ts';
 import { filterText, withFindings } from '../diagnosis/findings.ts';
-import { groupNow, trendOf } from '../diagnosis/group-state.ts';
+import { type GroupNow, groupNow, trendOf } from '../diagnosis/group-state.ts';
 import { pacePlots } from '../diagnosis/pace.ts';
 import { streamHealth } from '../diagnosis/stream-health.ts';
 import { brokerPlacesIn } from '../readings/broker-places.ts';
 import type { Dated } from '../readings/cached.ts';
 import type { JobQueues } from '../readings/job-queues.ts';
 import type { Groups } from '../readings/lists.ts';
-import { throwDenial } from '../refusal.ts';
+import { failedGroups, Refusal, throwDenial } from '../refusal.ts';
 import { type Query, rowsOf } from '../rows.ts';
 import { answerOf, diagnosisOf, type Sources } from '../sources.ts';
 
@@ -81,6 +81,7 @@ export async function groupPage(sources: Sources, query: Query): Promise<GroupPa
   ]);
   const { queues, members, pop, histories, failed, ...now } = found;
   throwDenial(failed);
+  assertKindIsKnown(group, found);
 
   const topics = [...new Set(queues.map(({ topic }) => topic))]
     .filter((topic) => !isReservedTopic(topic))
@@ -120,4 +121,22 @@ export async function groupPage(sources: Sources, query: Query): Promise<GroupPa
     brokerGroups: brokerPlacesIn(known.value, topics),
     queues: rowsOf(queues, query, sorts, ({ topic, owner, address }) => [topic, owner, address]),
   };
+}
+
+/**
+ * Without an answer about its workers, a job queue would look like an empty stream. After a refusal, an open page keeps
+ * its last answer and its dialog.
+ * @throws Refusal with the error of a broker group
+ */
+function assertKindIsKnown(group: string, { pop, members, queues, failed }: GroupNow): void {
+  const silent = failedGroups(failed);
+  const [first] = silent;
+  const hasAnswered = ({ brokerName }: GroupQueueRow): boolean =>
+    silent.every((each) => each.brokerName !== brokerName);
+  if (first === undefined || pop !== null || members.length > 0 || queues.some(hasAnswered)) return;
+  throw new Refusal(
+    503,
+    first.code,
+    `The state of ${group} is not known at broker group ${first.brokerName}: ${first.message}`,
+  );
 }

@@ -1,3 +1,4 @@
+import { counted } from '../../base/counted.ts';
 import type { GroupAnswer } from '../../client/admin/every-group.ts';
 import type { HistoryResponse } from '../../protocol/operations/history.ts';
 import type { ReplicaRow } from '../api/brokers.ts';
@@ -119,9 +120,9 @@ export async function overviewPage(sources: Sources, query?: Query): Promise<Ove
     ...evidenceAbout(diagnosis, () => true),
     problems,
     checked: [
-      `${count(brokerGroups.length, 'broker group')} with a leader`,
-      `${count(replicas.length, 'replica')}, none behind`,
-      `${read === all.length ? '' : `${read} of `}${count(all.length, 'consumer group')} not behind for more than ${LIMITS.oldestMs / 60_000} min`,
+      `${counted(brokerGroups.length, 'broker group')} with a leader`,
+      `${counted(replicas.length, 'replica')}, none behind`,
+      `${read === all.length ? '' : `${read} of `}${counted(all.length, 'consumer group')} not behind for more than ${LIMITS.oldestMs / 60_000} min`,
       `no new dead letters in ${LIMITS.recentMs / 60_000} min`,
     ],
     advice: adviceOf(diagnosis, judged, behind.toWatch, listed),
@@ -176,8 +177,6 @@ function fullest(replicas: readonly ReplicaRow[]): Pick<ReplicaRow, 'diskUsed' |
   const [first] = replicas.toSorted((a, b) => (b.diskUsed ?? -1) - (a.diskUsed ?? -1));
   return { diskUsed: first?.diskUsed ?? null, diskSpace: first?.diskSpace ?? null };
 }
-
-const count = (number: number, noun: string): string => `${number} ${noun}${number === 1 ? '' : 's'}`;
 
 function summaries(
   replicas: readonly ReplicaRow[],

@@ -20,8 +20,12 @@ export async function searchPage(sources: Sources, query: Query): Promise<Search
     .filter(({ at }) => at >= 0)
     // Names that begin with the text come first, shorter ones before longer ones.
     .sort((a, b) => Number(a.at > 0) - Number(b.at > 0) || a.hit.name.length - b.hit.name.length)
-    .slice(0, MAX_HITS)
     .map(({ hit }) => hit);
   const messageId = isAnyId(text) ? text.toUpperCase() : null;
-  return { ...answerOf(sources, [topics, groups], topics.value.failed, groups.value.failed), hits, messageId };
+  return {
+    ...answerOf(sources, [topics, groups], topics.value.failed, groups.value.failed),
+    hits: hits.slice(0, MAX_HITS),
+    ...(hits.length > MAX_HITS && { hasMore: true }),
+    messageId,
+  };
 }

@@ -31,7 +31,7 @@ export interface Sends {
   readonly count: number;
   /** 99% were answered within this time; null = in more than 10 s. */
   readonly p99Ms: number | null;
-  /** Refused requests, without those after which the producer only waits or asks elsewhere. */
+  /** Refused requests, without those after which the producer sends again by itself. */
   readonly failed: number;
   /** All refused requests by error code, the most frequent first. */
   readonly refused: readonly { readonly code: string; readonly count: number }[];
@@ -50,6 +50,7 @@ export interface BrokerGroupSummary {
   readonly isLeaderUnknown?: true;
   /** Voters that run and have space for new entries. */
   readonly votersUp: number;
+  /** If no replica answers, there may be more. */
   readonly voters: number;
   /** Used part of the fullest replica's disk, 0…1. */
   readonly diskUsed: number | null;

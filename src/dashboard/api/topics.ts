@@ -17,6 +17,8 @@ export interface TopicRow {
   readonly permission: string;
   /** The cluster uses it itself, such as for retries and dead letters. */
   readonly system: boolean;
+  /** The counts lack a broker group that did not answer. */
+  readonly isPartial?: true;
 }
 
 /** Sorted by `messagesPerS` by default. The filter matches topic and broker groups. */
@@ -62,6 +64,10 @@ export interface TopicPage extends PageBase, Evidence {
   readonly topic: string;
   readonly brokerGroups: readonly BrokerPlace[];
   readonly system: boolean;
+  /** The counts lack a broker group that did not answer. */
+  readonly isPartial?: true;
+  /** Further consumer groups than those in `groups` read it. */
+  readonly hasMoreGroups?: true;
   readonly permission: string;
   readonly messageType: 'normal' | 'fifo';
   /** Missing: it has none. `backlog`: of the 10 groups with the largest lag, each with its highest priority first. */

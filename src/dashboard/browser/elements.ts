@@ -2,7 +2,7 @@ import { type ComponentChildren, h, type JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { PageBase } from '../api/common.ts';
 import type { DiskSpace } from '../api/overview.ts';
-import { formatBytes, formatPercent, formatTime, visibleText } from '../texts/format.ts';
+import { formatAtLeast, formatBytes, formatPercent, formatTime, visibleText } from '../texts/format.ts';
 import { isDenial } from '../texts/missed-texts.ts';
 import { addressOf, type Query } from './address.ts';
 import { useTimeFormat } from './settings.ts';
@@ -239,6 +239,11 @@ export function Head({ title, above, note, children }: HeadProps): JSX.Element {
 }
 
 export type Tile = readonly [title: string, value: ComponentChildren, note?: ComponentChildren];
+
+/** @param noun in the singular @param isPartial a broker group did not answer */
+export function countTile(title: string, count: number, noun: string, isPartial = false): Tile {
+  return [title, formatAtLeast(count, isPartial), count === 1 && !isPartial ? noun : `${noun}s`];
+}
 
 /** Figures in a row of panels. */
 export function Tiles({ tiles }: { readonly tiles: readonly Tile[] }): JSX.Element {

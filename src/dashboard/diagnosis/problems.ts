@@ -1,3 +1,4 @@
+import { counted } from '../../base/counted.ts';
 import type { ReplicaView } from '../../client/admin/replicas.ts';
 import { isSend, Op } from '../../protocol/operations.ts';
 import type { ReplicaRow } from '../api/brokers.ts';
@@ -63,6 +64,15 @@ function remedyOfLate({ behind, silentMs }: ReplicaRow, trend: Trend | null): st
   return `It lacks ${behind?.toLocaleString('en-US')} entries of the log. ${CATCHING_UP[trend ?? 'unknown']}`;
 }
 
+function remedyOfLeaderless(group: readonly ReplicaRow[]): string {
+  const up = group.filter(({ role }) => role !== 'down').length;
+  // Only a replica knows how many there are: the routes lack those that stopped first.
+  if (up === 0) return 'No replica answers. Start them: a leader needs a majority.';
+  return up * 2 > group.length
+    ? 'Its replicas are running and elect a leader within a second. If this stays, look at their network and their logs.'
+    : `Only ${up} of ${counted(group.length, 'replica')} can be reached. Start the others: a leader needs a majority.`;
+}
+
 /**
  * Problems of broker groups and replicas.
  * @param silent broker groups that did not answer @param trendOf of a replica's distance from its leader
@@ -81,11 +91,7 @@ export function replicaProblems(
     if (isLeaderUnknown(own)) return found;
     const leader = own.find(({ role }) => role === 'leader');
     if (leader === undefined) {
-      const up = own.filter(({ role }) => role !== 'down').length;
-      const remedy =
-        up * 2 > own.length
-          ? 'Its replicas are running and elect a leader within a second. If this stays, look at their network and their logs.'
-          : `${up} of ${own.length} replicas answer. Start the others: a leader needs a majority.`;
+      const remedy = remedyOfLeaderless(own);
       // The replicas that are down are the reason, not further problems.
       return [{ kind: 'noLeader', severity: 'bad', title: 'No leader', object: brokerName, link, remedy }, ...found];
     }
@@ -226,9 +232,18 @@ export function placementProblems(views: readonly ReplicaView[]): Finding[] {
 }
 
 /**
- * Clients wait or ask elsewhere after these, and the send succeeds. The alert LedgerMQSendErrors leaves them out, too.
+ * After these, clients wait, ask elsewhere or begin a new sequence, and the send succeeds. The alert LedgerMQSendErrors
+ * leaves them out, too.
  */
-export const HARMLESS: ReadonlySet<string> = new Set(['NOT_LEADER', 'NOT_READY', 'QUOTA_EXCEEDED', 'ROUTE_CHANGED']);
+export const HARMLESS: ReadonlySet<string> = new Set([
+  'NOT_LEADER',
+  'NOT_READY',
+  'QUOTA_EXCEEDED',
+  'ROUTE_CHANGED',
+  'UNKNOWN_PRODUCER',
+  'OUT_OF_SEQUENCE',
+  'FENCED',
+]);
 
 const SENDS: ReadonlySet<string> = new Set(Object.entries(Op).flatMap(([name, op]) => (isSend(op) ? name : [])));
 
@@ -241,8 +256,8 @@ export function sendProblems(
     const about = { object: brokerName, link: { page: 'brokers', name: brokerName }, severity: 'warning' } as const;
     const found: Finding[] = [];
     if (failed > count * LIMITS.failedSends) {
-      const codes = refused.map(({ code }) => code).join(', ');
-      const remedy = `${failed} of ${count} sends failed in the last 5 minutes: ${codes}. The errors of the producers say more.`;
+      const codes = refused.flatMap(({ code }) => (HARMLESS.has(code) ? [] : code)).join(', ');
+      const remedy = `${failed} of ${counted(count, 'send')} failed in the last 5 minutes: ${codes}. The errors of the producers say more.`;
       const failures = (refusalsAt.get(brokerName) ?? []).filter(
         ({ operation, code }) => SENDS.has(operation) && !HARMLESS.has(code),
       );

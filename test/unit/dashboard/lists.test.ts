@@ -6,6 +6,7 @@ import type { ClientCore } from '../../../src/client/client-core.ts';
 import { clusterOf, impatient } from '../../../src/dashboard/cluster.ts';
 import { likelyCause, type Symptoms } from '../../../src/dashboard/diagnosis/cause.ts';
 import { LIMITS } from '../../../src/dashboard/diagnosis/limits.ts';
+import { HARMLESS } from '../../../src/dashboard/diagnosis/problems.ts';
 import { Cached } from '../../../src/dashboard/readings/cached.ts';
 import { History, trendIn } from '../../../src/dashboard/readings/history.ts';
 import { rowsOf } from '../../../src/dashboard/rows.ts';
@@ -302,6 +303,7 @@ test('problems begin where the alerts do', () => {
     groups.flatMap(({ rules }) => rules).find((rule) => rule.alert === alert)?.expr ?? '';
   const limit = (alert: string): number => Number(/> ([\d.]+)$/.exec(expr(alert))?.[1]);
   expect(expr('LedgerMQConsumerLag')).toContain(`/ 1000 > ${LIMITS.oldestMs / 1_000}`);
+  expect(expr('LedgerMQSendErrors')).toContain(`response_code!~"${[...HARMLESS].join('|')}"`);
   expect(LIMITS).toEqual({
     oldestMs: limit('LedgerMQConsumerLag') * 1_000,
     behindEntries: limit('LedgerMQReplicaLagging'),

@@ -4,6 +4,7 @@ import { answerPage } from '../../../src/dashboard/answers/dispatch.ts';
 import { sendsOf } from '../../../src/dashboard/answers/overview.ts';
 import type { BrokersPage } from '../../../src/dashboard/api/brokers.ts';
 import type { GroupPage, GroupsPage } from '../../../src/dashboard/api/groups.ts';
+import type { MessagesPage } from '../../../src/dashboard/api/messages.ts';
 import type { OverviewPage } from '../../../src/dashboard/api/overview.ts';
 import type { TopicsPage } from '../../../src/dashboard/api/topics.ts';
 import { sendProblems } from '../../../src/dashboard/diagnosis/problems.ts';
@@ -51,12 +52,28 @@ describe('while a broker group is down', () => {
     cluster.views = cluster.views.map((view) => (view.brokerName === 'b' ? { ...view, status: null } : view));
     const { problems, brokerGroups } = await page<OverviewPage>('overview');
     expect(problems).toMatchObject([
-      { kind: 'noLeader', object: 'b', remedy: expect.stringContaining('0 of 3 replicas answer') },
+      { kind: 'noLeader', object: 'b', remedy: expect.stringContaining('No replica answers') },
     ]);
     expect(brokerGroups).toMatchObject([
       { brokerName: 'a', leader: 1, votersUp: 3 },
       { brokerName: 'b', leader: null, votersUp: 0 },
     ]);
+  });
+
+  test('a topic says that its counts lack a part', async () => {
+    expect((await page<TopicsPage>('topics')).rows).toMatchObject([{ isPartial: true }]);
+    expect(await page('topic', { topic: 'orders' })).toMatchObject({ isPartial: true });
+  });
+
+  test('a search does not call it searched', async () => {
+    expect((await page<MessagesPage>('messages', { topic: 'orders' })).searched).toEqual([
+      { brokerName: 'a', complete: true },
+      { brokerName: 'b', complete: false },
+    ]);
+  });
+
+  test('a consumer group that only it knows is not shown as an empty stream', async () => {
+    await expect(page('group', { group: 'mail' })).rejects.toMatchObject({ status: 503, code: 'NO_ROUTE' });
   });
 
   test('a trend does not take the missing part of the lag for progress', async () => {
@@ -125,7 +142,7 @@ test('a queue that does not move is noticed, although the others do', async () =
   expect(await unmovedMs()).toEqual([12_000, 12_000, 0, 12_000]);
 });
 
-test('refused and slow sends are problems, but not those that are only sent elsewhere', () => {
+test('refused and slow sends are problems, but not those that are only sent again', () => {
   const group = (brokerName: string, p99Ms: number, code: string, count: number) => ({
     brokerName,
     body: { step: 0, values: [], sends: { count: 1_000, p99Ms, refused: [{ code, count }] } },
@@ -137,6 +154,7 @@ test('refused and slow sends are problems, but not those that are only sent else
     group('c', 2_000, 'BUSY', 10),
     group('d', -1, 'BUSY', 1),
     older,
+    ...['UNKNOWN_PRODUCER', 'OUT_OF_SEQUENCE', 'FENCED'].map((code) => group(code, 5, code, 200)),
   ];
   const refusals = [
     { code: 'BUSY', operation: 'sendJobs', forMs: 90_000 },
@@ -154,6 +172,24 @@ test('a replica that went down keeps its address', async () => {
   cluster.views = cluster.views.map((view) => (view.replicaId === 3 ? { ...view, endpoint: '', status: null } : view));
   cluster.clock.advance(5_000);
   expect((await page<BrokersPage>('brokers')).rows[0]).toMatchObject({ role: 'down', address: 'a-3:7460' });
+});
+
+test('a replica that went down first stays listed when its whole group is down', async () => {
+  await page('brokers');
+  cluster.views = cluster.views
+    .filter(({ replicaId }) => replicaId !== 3)
+    .map((view) => (view.brokerName === 'a' ? { ...view, status: null } : view));
+  cluster.clock.advance(5_000);
+  expect((await page<OverviewPage>('overview')).brokerGroups).toMatchObject([
+    { votersUp: 0, voters: 3 },
+    { votersUp: 2, voters: 2 },
+  ]);
+});
+
+test('a search for names says that there are more than it lists', async () => {
+  for (let at = 0; at < 20; at++) await cluster.withTopic(`orders-${at}`, 1);
+  expect(await page('search', { text: 'orders' })).toMatchObject({ hits: { length: 20 }, hasMore: true });
+  expect(await page('search', { text: 'orders-' })).not.toHaveProperty('hasMore');
 });
 
 test('the overview has the sizes of the fullest disk', async () => {

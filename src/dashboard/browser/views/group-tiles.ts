@@ -60,11 +60,12 @@ function deadTile({ group, deadLetters, isPartial }: GroupPage, title: string): 
 }
 
 /** Leads to the messages that fail. */
-function retriesTile({ group, retries, recentRetries }: GroupPage): Tile {
-  const link = h(Link, { path: ['messages'], query: { topic: `%RETRY%${group}` } }, formatCount(recentRetries));
+function retriesTile({ group, retries, recentRetries, isPartial }: GroupPage): Tile {
+  const count = formatAtLeast(recentRetries, isPartial);
+  const link = h(Link, { path: ['messages'], query: { topic: `%RETRY%${group}` } }, count);
   return [
     'Retries in 10 min',
-    recentRetries === 0 ? '0' : link,
+    recentRetries === 0 ? count : link,
     retries ? `${formatCount(retries)} due now` : undefined,
   ];
 }

@@ -1,7 +1,7 @@
 import { h, type JSX } from 'preact';
 import type { Trend } from '../../api/common.ts';
 import type { ListedGroup } from '../../api/groups.ts';
-import { formatAtLeast, formatCount, formatDuration, UNKNOWN } from '../../texts/format.ts';
+import { formatAtLeast, formatDuration, UNKNOWN } from '../../texts/format.ts';
 import { Head, Link, NameLink, NoneVisible, Status } from '../elements.ts';
 import { type Column, Filter, List } from '../list.ts';
 import type { ViewProps } from '../view.ts';
@@ -47,8 +47,8 @@ const columnsOf = (isPartial: boolean): readonly Column<ListedGroup>[] => [
     isNumber: true,
     cell: ({ group, deadLetters }) =>
       deadLetters === null || deadLetters === 0
-        ? formatCount(deadLetters)
-        : h(Link, { path: ['dead-letters', group] }, formatCount(deadLetters)),
+        ? formatAtLeast(deadLetters, isPartial)
+        : h(Link, { path: ['dead-letters', group] }, formatAtLeast(deadLetters, isPartial)),
   },
 ];
 

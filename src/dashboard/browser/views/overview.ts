@@ -2,7 +2,7 @@ import { h, type JSX } from 'preact';
 import type { BrokerGroupSummary, OverviewPage, Problem, Sends } from '../../api/overview.ts';
 import { formatAtLeast, formatCount, formatDuration, formatNumberOf, formatRate, UNKNOWN } from '../../texts/format.ts';
 import { groupProblem } from '../../texts/group-problem.ts';
-import { Disk, Head, Link, Name, Panel, Sentence, Status, Tiles } from '../elements.ts';
+import { countTile, Disk, Head, Link, Name, Panel, Sentence, Status, Tiles } from '../elements.ts';
 import { type Column, Table } from '../list.ts';
 import { Plot } from '../plot.ts';
 import type { ViewProps } from '../view.ts';
@@ -29,10 +29,11 @@ const BROKER_GROUPS: readonly Column<BrokerGroupSummary>[] = [
   {
     id: 'voters',
     title: 'Voters that answer',
-    cell: ({ votersUp, voters }) =>
-      votersUp === voters
-        ? `${votersUp} of ${voters}`
-        : h(Status, { severity: votersUp * 2 > voters ? 'warning' : 'bad' }, `${votersUp} of ${voters}`),
+    cell: ({ votersUp, voters }) => {
+      if (votersUp === 0) return h(Status, { severity: 'bad' }, 'none');
+      const text = `${votersUp} of ${voters}`;
+      return votersUp === voters ? text : h(Status, { severity: votersUp * 2 > voters ? 'warning' : 'bad' }, text);
+    },
   },
   {
     id: 'diskUsed',
@@ -110,6 +111,7 @@ export function OverviewView({ answer }: ViewProps<'overview'>): JSX.Element {
   const { user, watched, brokerGroups, topics, groups, lag, deadLetters, messagesPerS, traffic } = answer;
   const scope = user === null ? [] : [`among the topics and groups on which user ${user} has a permission`];
   const checked = [...answer.checked, ...scope];
+  const isPartial = answer.failed.length > 0;
   return h(
     'div',
     { class: 'stack' },
@@ -118,11 +120,11 @@ export function OverviewView({ answer }: ViewProps<'overview'>): JSX.Element {
     h(Notes, { advice: answer.advice ?? [] }),
     h(Tiles, {
       tiles: [
-        ['Incoming', formatRate(messagesPerS), 'messages/s'],
-        ['Not consumed yet', formatAtLeast(lag, answer.failed.length > 0), 'messages'],
-        ['Dead letters', h(Link, { path: ['dead-letters'] }, formatCount(deadLetters))],
-        ['Consumer groups', h(Link, { path: ['groups'] }, formatCount(groups))],
-        ['Topics', h(Link, { path: ['topics'] }, formatCount(topics))],
+        ['Incoming', formatRate(isPartial ? null : messagesPerS), 'messages/s'],
+        countTile('Not consumed yet', lag, 'message', isPartial),
+        ['Dead letters', h(Link, { path: ['dead-letters'] }, formatAtLeast(deadLetters, isPartial))],
+        ['Consumer groups', h(Link, { path: ['groups'] }, formatAtLeast(groups, isPartial))],
+        ['Topics', h(Link, { path: ['topics'] }, formatAtLeast(topics, isPartial))],
       ],
     }),
     h(EvidencePanels, answer),

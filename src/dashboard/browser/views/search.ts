@@ -2,7 +2,7 @@ import { h, type JSX } from 'preact';
 import { missedText } from '../../texts/missed-texts.ts';
 import type { PageAddress } from '../address.ts';
 import { Failed } from '../dialog.ts';
-import { Head, Link, Name, NameLink, Panel } from '../elements.ts';
+import { emptyTitle, Head, Link, Name, NameLink, Panel } from '../elements.ts';
 import { useFeed } from '../feed.ts';
 import { type Column, Table } from '../list.ts';
 import type { ViewProps } from '../view.ts';
@@ -21,7 +21,8 @@ const COLUMNS: readonly Column<Hit>[] = [
 ];
 
 /** The topics and groups that have the text in their name, and the messages that have it as their key or id. */
-export function SearchView({ answer: { hits, messageId, allowed }, place }: ViewProps<'search'>): JSX.Element {
+export function SearchView({ answer, place }: ViewProps<'search'>): JSX.Element {
+  const { hits, hasMore, messageId, allowed } = answer;
   const text = place.query['text'] ?? '';
   // A viewer without a login may search by id only.
   const findsMessages = allowed.length > 0 || messageId !== null;
@@ -33,13 +34,21 @@ export function SearchView({ answer: { hits, messageId, allowed }, place }: View
       Panel,
       { title: 'Topics and groups' },
       hits.length === 0
-        ? h('p', { class: 'more' }, 'None has this in its name.')
+        ? h('p', { class: 'more' }, emptyTitle(answer, 'None has this in its name.'))
         : h(Table<Hit>, {
             caption: 'Found names',
             columns: COLUMNS,
             rows: hits,
             keyOf: ({ kind, name }) => `${kind} ${name}`,
           }),
+      hasMore &&
+        h(
+          'div',
+          { class: 'more' },
+          'Further names match:',
+          h(Link, { path: ['topics'], query: { filter: text } }, 'All topics that match'),
+          h(Link, { path: ['groups'], query: { filter: text } }, 'All groups that match'),
+        ),
     ),
     findsMessages ? h(Messages, { text, place }) : null,
   );

@@ -1,11 +1,11 @@
 import { type ComponentChildren, h, type JSX } from 'preact';
 import type { TopicGroupRow } from '../../api/actions.ts';
 import type { TopicQueueRow } from '../../api/topics.ts';
-import { formatCount, formatRate, shellWord } from '../../texts/format.ts';
+import { formatAtLeast, formatCount, formatRate, shellWord } from '../../texts/format.ts';
 import { SendDialog } from '../actions/send.ts';
 import { DeleteTopicDialog } from '../actions/topic.ts';
 import { addressOf } from '../address.ts';
-import { Empty, Head, Link, Name, Panel, Sentence, Tiles } from '../elements.ts';
+import { countTile, Empty, Head, Link, Name, Panel, Sentence, Tiles } from '../elements.ts';
 import { type Column, Filter, List, Table } from '../list.ts';
 import { Plot } from '../plot.ts';
 import { ActionButton, type ViewProps } from '../view.ts';
@@ -32,6 +32,7 @@ const REPLICATION = {
 
 export function TopicView({ answer, place, notify }: ViewProps<'topic'>): JSX.Element {
   const { topic, permission, replication, messages, messagesPerS, groups, queues, history } = answer;
+  const { isPartial, hasMoreGroups } = answer;
   return h(
     'div',
     { class: 'stack' },
@@ -47,20 +48,25 @@ export function TopicView({ answer, place, notify }: ViewProps<'topic'>): JSX.El
     answer.isUnordered ? h(Unordered, { topic }) : null,
     h(Tiles, {
       tiles: [
-        ['Incoming', formatRate(messagesPerS), 'messages/s'],
-        ['Stored', formatCount(messages), 'messages'],
+        ['Incoming', formatRate(isPartial ? null : messagesPerS), 'messages/s'],
+        countTile('Stored', messages, 'message', isPartial),
         delayedTile(answer),
         ...(answer.openTransactions === 0
           ? []
-          : [['In open transactions', formatCount(answer.openTransactions), 'messages'] as const]),
-        ['Consumer groups', formatCount(groups?.length)],
-        ['Queues', formatCount(queues.total)],
+          : [countTile('In open transactions', answer.openTransactions, 'message', isPartial)]),
+        ['Consumer groups', formatAtLeast(groups?.length, isPartial ?? hasMoreGroups)],
+        ['Queues', formatAtLeast(queues.total, isPartial)],
       ],
     }),
     h(Deduplication, { dedup: answer.dedup }),
     h(EvidencePanels, answer),
     h(Plot, { title: 'Messages per second', plot: history, format: formatRate }),
-    h(Panel, { title: 'Consumer groups' }, h(Readers, { topic, groups })),
+    h(
+      Panel,
+      { title: 'Consumer groups' },
+      h(Readers, { topic, groups: isPartial && groups?.length === 0 ? null : groups }),
+      hasMoreGroups && h('div', { class: 'more' }, 'These have the largest lag. Further groups read this topic.'),
+    ),
     h(PriorityBacklog, { rows: answer.priorities?.backlog ?? [] }),
     h(
       Panel,
@@ -141,7 +147,7 @@ function Deduplication({ dedup }: Pick<ViewProps<'topic'>['answer'], 'dedup'>): 
   if (dedup === null) return null;
   return h(Tiles, {
     tiles: [
-      ['Duplicates dropped', formatCount(dedup.duplicates), 'messages'],
+      countTile('Duplicates dropped', dedup.duplicates, 'message'),
       ['Deduplication keys', formatCount(dedup.keys), `of ${formatCount(dedup.maxKeys)}`],
     ],
   });

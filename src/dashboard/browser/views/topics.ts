@@ -1,6 +1,6 @@
 import { h, type JSX } from 'preact';
 import type { TopicRow } from '../../api/topics.ts';
-import { formatCount, formatRate } from '../../texts/format.ts';
+import { formatAtLeast, formatRate } from '../../texts/format.ts';
 import { CreateTopicDialog } from '../actions/topic.ts';
 import { Head, NameLink, NoneVisible } from '../elements.ts';
 import { type Column, Filter, List } from '../list.ts';
@@ -17,11 +17,32 @@ const PERMISSIONS: Readonly<Record<string, string>> = {
 
 const COLUMNS: readonly Column<TopicRow>[] = [
   { id: 'topic', title: 'Topic', cell: ({ topic }) => h(NameLink, { page: 'topics', name: topic }) },
-  { id: 'messagesPerS', title: 'Messages/s', isNumber: true, cell: ({ messagesPerS }) => formatRate(messagesPerS) },
-  { id: 'messages', title: 'Stored', isNumber: true, cell: ({ messages }) => formatCount(messages) },
-  { id: 'groups', title: 'Groups', isNumber: true, cell: ({ groups }) => formatCount(groups) },
-  { id: 'largestLag', title: 'Largest lag', isNumber: true, cell: ({ largestLag }) => formatCount(largestLag) },
-  { id: 'queues', title: 'Queues', isMinor: true, isNumber: true, cell: ({ queues }) => formatCount(queues) },
+  {
+    id: 'messagesPerS',
+    title: 'Messages/s',
+    isNumber: true,
+    cell: ({ messagesPerS, isPartial }) => formatRate(isPartial ? null : messagesPerS),
+  },
+  {
+    id: 'messages',
+    title: 'Stored',
+    isNumber: true,
+    cell: ({ messages, isPartial }) => formatAtLeast(messages, isPartial),
+  },
+  { id: 'groups', title: 'Groups', isNumber: true, cell: ({ groups, isPartial }) => formatAtLeast(groups, isPartial) },
+  {
+    id: 'largestLag',
+    title: 'Largest lag',
+    isNumber: true,
+    cell: ({ largestLag, isPartial }) => formatAtLeast(largestLag, isPartial),
+  },
+  {
+    id: 'queues',
+    title: 'Queues',
+    isMinor: true,
+    isNumber: true,
+    cell: ({ queues, isPartial }) => formatAtLeast(queues, isPartial),
+  },
   BROKER_GROUPS,
   { id: 'permission', title: 'Permission', isMinor: true, cell: ({ permission }) => permissionText(permission) },
 ];
