@@ -1,8 +1,9 @@
 import { expect, test } from 'vitest';
+import type { ReceivedMessage } from '../../../src/client/message.ts';
 import type { MessageQueue } from '../../../src/client/message-queue.ts';
 import type { Cluster } from '../../../src/dashboard/cluster.ts';
 import type { TopicState } from '../../../src/dashboard/readings/lists.ts';
-import { newestMessages } from '../../../src/dashboard/search/newest-messages.ts';
+import { type NewestMessages, newestMessages } from '../../../src/dashboard/search/newest-messages.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 
 const MB = 1_000_000;
@@ -40,11 +41,29 @@ class Queues {
     };
   }
 
+  /** The messages of each page. */
+  async pages(): Promise<(readonly ReceivedMessage[])[]> {
+    const pages: (readonly ReceivedMessage[])[] = [];
+    let cursor: string | null = null;
+    do {
+      const { messages, next }: NewestMessages = await newestMessages(this.#cluster(), this.topic, null, cursor);
+      // It is part of an address, and proxies refuse long ones.
+      expect(next?.length ?? 0).toBeLessThan(100);
+      pages.push(messages);
+      cursor = next;
+    } while (cursor !== null);
+    return pages;
+  }
+
   #cluster(): Cluster {
     const timesOf = ({ brokerName, queueId }: MessageQueue): readonly number[] =>
       this.#times.get(`${brokerName}/${queueId}`) ?? [];
     const messages = {
-      range: async (queue: MessageQueue) => ({ minOffset: 0, maxOffset: timesOf(queue).length, timeOffset: 0 }),
+      range: async (queue: MessageQueue, timeMs: number) => {
+        const times = timesOf(queue);
+        const [timeOffset = times.length] = Object.entries(times).find(([, each]) => each >= timeMs) ?? [];
+        return { minOffset: 0, maxOffset: times.length, timeOffset: Number(timeOffset) };
+      },
       pull: async (queue: MessageQueue, offset: number, { maxMessages }: { maxMessages: number }) => {
         if (queue.brokerName === this.lost) throw new LedgerError('NO_ROUTE');
         // An answer has at most three messages, as with large ones.
@@ -54,7 +73,12 @@ class Queues {
           .slice(0, Math.min(3, maxMessages));
         this.readBytes += found.length * this.#messageBytes;
         return {
-          messages: found.map((at) => ({ storeTimeMs: timesOf(queue)[at], offset: at, sizeBytes: this.#messageBytes })),
+          messages: found.map((at) => ({
+            ...queue,
+            storeTimeMs: timesOf(queue)[at],
+            offset: at,
+            sizeBytes: this.#messageBytes,
+          })),
           nextOffset: (found.at(-1) ?? timesOf(queue).length - 1) + 1,
         };
       },
@@ -75,6 +99,26 @@ test('the pages have every message once, newest first, although most are in one 
     cursor = next;
   } while (cursor !== null);
   expect(seen).toEqual([...busy, 5, 1_755, 2_291, 1_001, 2_295].sort((a, b) => b - a));
+});
+
+test.each([
+  ['small', 100],
+  ['large', 4 * MB],
+])('the pages have each %s message of 300 queues once, although many share their time', async (_, bytes) => {
+  const few = Array.from({ length: 299 }, (_, queue) => Array.from({ length: queue % 3 }, (_, at) => at + (queue % 5)));
+  const times = [...few, Array.from({ length: 140 }, (_, at) => (at < 70 ? 3 : at))];
+
+  const messages = (await new Queues(times, bytes).pages()).flat();
+  expect(messages.map(({ storeTimeMs }) => storeTimeMs)).toEqual(times.flat().sort((a, b) => b - a));
+  expect(new Set(messages.map(({ queueId, offset }) => `${queueId}/${offset}`)).size).toBe(messages.length);
+});
+
+test('a topic with too many queues to read is refused', async () => {
+  const queues = new Queues(
+    Array.from({ length: 4_097 }, () => [1]),
+    100,
+  );
+  await expect(queues.page(null)).rejects.toThrow('has 4,097 queues');
 });
 
 test('large messages are read only as far as the page shows them', async () => {
