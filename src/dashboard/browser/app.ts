@@ -14,7 +14,7 @@ import { NAVIGATION, type Route, routeOf, sectionOf } from './routes.ts';
 import { loggedInUser, sessionChanged } from './session.ts';
 import { type Settings, TimeFormat, useSettings } from './settings.ts';
 import type { NextStep, Notice } from './view.ts';
-import { SearchForm } from './views/messages.ts';
+import { SearchForm } from './views/search-form.ts';
 
 const SECOND_MS = 1_000;
 /** Notices with a way back add up until they are closed. */

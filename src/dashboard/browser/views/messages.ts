@@ -1,15 +1,11 @@
 import { type ComponentChildren, h, type JSX } from 'preact';
-import { useState } from 'preact/hooks';
 import type { MessagePlace } from '../../api/actions.ts';
 import type { MessageRow } from '../../api/messages.ts';
 import { formatBytes, formatCount, formatNumberOf } from '../../texts/format.ts';
 import type { Query } from '../address.ts';
 import { BODY_COLUMN } from '../body-start.ts';
-import { Empty, Head, Link, Name, NameLink, Time, TimeTitle } from '../elements.ts';
+import { Empty, Link, Name, NameLink, Time, TimeTitle } from '../elements.ts';
 import { type Column, Table } from '../list.ts';
-import { goTo } from '../navigation.ts';
-import { useTimeFormat } from '../settings.ts';
-import { readTime, writeTime } from '../time-field.ts';
 import type { ViewProps } from '../view.ts';
 import { DelayedMessages } from './jobs.ts';
 import { statesOf } from './message-groups.ts';
@@ -102,7 +98,9 @@ function resultsOf(
   const pageLink = (cursor: string | null, label: string): JSX.Element =>
     h(Link, { path: ['messages'], query: { ...query, cursor } }, label);
   const newest = isFirstPage ? null : pageLink(null, 'Newest');
-  const older = next === null ? 'These are the oldest.' : pageLink(next, 'Older messages');
+  const isComplete = searched.every(({ complete }) => complete);
+  const end = isComplete ? 'These are the oldest.' : 'These are the oldest of the broker groups that answered.';
+  const older = next === null ? end : pageLink(next, 'Older messages');
   const paging = isFirstPage && next === null ? null : h('div', { class: 'more' }, newest, older);
   return [h(MessageTable, { rows }), paging];
 }
@@ -116,47 +114,6 @@ export function MessageTable({ rows }: { readonly rows: readonly MessageRow[] })
 /** The query that names a message. A delayed message has no place in a queue yet, only its id. */
 function placeOf({ dueMs, msgId, topic, brokerName, queueId, offset }: MessageRow): Query & Partial<MessagePlace> {
   return dueMs === null ? { topic, brokerName, queueId, offset } : { id: msgId };
-}
-
-/** Finds messages by id or key. A topic alone shows its newest messages. */
-export function SearchForm({ query }: { readonly query: Readonly<Record<string, string>> }): JSX.Element {
-  const { isUtc } = useTimeFormat();
-  const [wanted, setWanted] = useState(query['id'] ?? query['key'] ?? '');
-  const [topic, setTopic] = useState(query['topic'] ?? '');
-  const [from, setFrom] = useState(writeTime(numberOf(query['from']), isUtc));
-  const [to, setTo] = useState(writeTime(numberOf(query['to']), isUtc));
-  const zone = isUtc ? 'UTC' : 'local';
-  const search = (event: Event): void => {
-    event.preventDefault();
-    goTo(['messages'], { key: wanted, topic: topic.trim(), from: readTime(from, isUtc), to: readTime(to, isUtc) });
-  };
-  const field = (label: string, type: string, value: string, set: (value: string) => void, size: number): JSX.Element =>
-    h(
-      'label',
-      null,
-      label,
-      h('input', {
-        type,
-        value,
-        size,
-        spellcheck: false,
-        onInput: (event: Event) => set((event.currentTarget as HTMLInputElement).value),
-      }),
-    );
-  return h(
-    'div',
-    { class: 'stack' },
-    h(Head, { title: 'Messages' }),
-    h(
-      'form',
-      { class: 'panel pad filters', onSubmit: search },
-      field('Message id, or key', 'text', wanted, setWanted, 36),
-      field('Topic (optional)', 'text', topic, setTopic, 20),
-      field(`Stored from (${zone})`, 'datetime-local', from, setFrom, 20),
-      field(`Stored until (${zone})`, 'datetime-local', to, setTo, 20),
-      h('button', { type: 'submit', class: 'main', disabled: wanted.trim() === '' && topic.trim() === '' }, 'Find'),
-    ),
-  );
 }
 
 function Nothing({
@@ -206,8 +163,4 @@ function Consumers({ row }: { readonly row: MessageRow }): JSX.Element {
       ? h('li', null, h(Link, { path: ['message'], query: { ...placeOf(row) } }, formatNumberOf(rest, 'more group')))
       : null,
   );
-}
-
-function numberOf(text: string | undefined): number | null {
-  return text === undefined || !/^\d+$/.test(text) ? null : Number(text);
 }
