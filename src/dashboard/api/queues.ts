@@ -35,6 +35,8 @@ export interface QueueRow {
   readonly delayed: number | null;
   readonly deadLetters: number;
   readonly hasNewDeadLetters?: true;
+  /** It has dead letters, and no job that was finished in the last minutes shows that its handler works again. */
+  readonly isQuietAfterDeaths?: true;
   /** Running jobs have just reported their progress. */
   readonly isProgressing?: true;
   readonly crashes?: QueueCrashes;

@@ -100,6 +100,7 @@ export function healthText(queue: QueueRow, isPartial: boolean): string {
   if (isPartial || !isJudged) return 'Not known yet';
   if (crashes !== undefined && heldBy !== 'pause') return 'Workers die';
   if (hasNewDeadLetters && heldBy !== 'pause') return 'New dead letters';
+  if (queue.isQuietAfterDeaths && heldBy !== 'pause') return 'Has dead letters';
   if (heldBy !== null) return HOLDS[heldBy];
   return dependent > 0 ? 'Waits for other jobs' : 'Healthy';
 }

@@ -27,7 +27,8 @@ export function Health({ queue, isPartial }: { readonly queue: QueueRow; readonl
       h('bdi', { class: 'secondary' }, formatDuration(trouble.forMs)),
     );
   if (isPartial || !isJudged || heldBy === 'pause') return h('span', { class: 'secondary' }, text);
-  return h(Status, { severity: queue.hasNewDeadLetters || queue.crashes ? 'warning' : 'good' }, text);
+  const hasDeaths = queue.hasNewDeadLetters || queue.isQuietAfterDeaths || queue.crashes;
+  return h(Status, { severity: hasDeaths ? 'warning' : 'good' }, text);
 }
 
 function columnsOf(isPartial: boolean): readonly Column<PlacedQueue>[] {
@@ -90,7 +91,7 @@ function Bars({ finished, failed }: QueueRow): JSX.Element {
 /** All job queues by state. Those in trouble come first. */
 export function QueuesView({ answer, place }: ViewProps<'queues'>): JSX.Element {
   const { total, troubled, failed } = answer;
-  const summary = `${formatNumberOf(total, 'queue')}${troubled === 0 ? '' : `, ${formatCount(troubled)} in trouble`}`;
+  const summary = `${failed.length > 0 ? 'at least ' : ''}${formatNumberOf(total, 'queue')}${troubled === 0 ? '' : `, ${formatCount(troubled)} in trouble`}`;
   return h(
     'div',
     { class: 'stack' },

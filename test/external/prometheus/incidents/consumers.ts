@@ -110,7 +110,7 @@ export const SICK: Scene = {
       },
     },
     oneDies: {
-      ...HEALTHY,
+      health: /^Has dead letters$/,
       alerts: ['DeadLetters'],
       ends: ['DeadLetters'],
       begin: (it) => it.consume(fail, { maxAttempts: 1 }).then(() => it.send()),
