@@ -6,8 +6,8 @@ import type { Io } from '../../../src/io/io.ts';
 import { ADMIN } from '../../../src/protocol/access/user.ts';
 import { SEAL_MS } from '../../../src/protocol/operations/seals.ts';
 import { Op, operationOf, type RequestOp } from '../../../src/protocol/operations.ts';
-import { killedLeader } from './incidents.ts';
 import { START_PRODUCERS } from '../streams/subscriptions.ts';
+import { killedLeader } from './incidents.ts';
 import type { Scene } from './scene.ts';
 
 const HOST = 'terminal';

@@ -1,6 +1,6 @@
 import { describe, expect, test, vi } from 'vitest';
 import { groupsOf } from '../../../src/client/admin/every-group.ts';
-import { giveUp as storeGivenUp, isApplied, removeLostGroup } from '../../../src/client/admin/topics/lost-group.ts';
+import { isApplied, removeLostGroup, giveUp as storeGivenUp } from '../../../src/client/admin/topics/lost-group.ts';
 import { assertApplied, topicPortOf, topicsOf } from '../../../src/client/admin/topics/topic-admin.ts';
 import { mergeTopics } from '../../../src/client/admin/topics/topic-merge.ts';
 import { DEFAULT_TOPIC, type NewTopic, planCreate } from '../../../src/client/admin/topics/topic-plan.ts';

@@ -67,7 +67,7 @@ test('of calls that are not awaited, and within a bulk, the last one wins', () =
     await Promise.all(range(40).map((i) => mails.add(`call ${i}`, { ...debounced, dedupKey: 'calls' })));
     await mails.addMany(range(40).map((i) => ({ ...debounced, body: `bulk ${i}`, dedupKey: `bulk ${i % 2}` })));
     await cluster.sleep(5_000);
-    expect(ran.sort()).toEqual(['bulk 38', 'bulk 39', 'call 39']);
+    expect(ran.sort((a, b) => (a < b ? -1 : 1))).toEqual(['bulk 38', 'bulk 39', 'call 39']);
   }));
 
 test('a debounce keeps cancellations only for its delay', () =>

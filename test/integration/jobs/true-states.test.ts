@@ -1,6 +1,5 @@
 /** Only a job that a handler has finished is `finished`, and a removed job cannot be read. */
 import { describe, expect, test } from 'vitest';
-import { dlqTopicOf, SCHEDULE_TOPIC, WHEEL_TOPIC } from '../../../src/protocol/names.ts';
 import {
   type AddOptions,
   type JobQueue,
@@ -9,6 +8,7 @@ import {
   NonRetryableError,
   type PoppedMessage,
 } from '../../../src/index.ts';
+import { dlqTopicOf, SCHEDULE_TOPIC, WHEEL_TOPIC } from '../../../src/protocol/names.ts';
 import { type Cluster, simulate } from './cluster.ts';
 
 const HOUR_MS = 3_600_000;
@@ -272,7 +272,7 @@ test.each([
 ])('jobs that have followed their keys cannot be read after a removal %s', (_, waitMs) =>
   inQueue(async (scene) => {
     const { client, cluster, queue } = scene;
-    const bodies = Array.from({ length: 12 }, (_, i) => `job-${i}`).sort();
+    const bodies = Array.from({ length: 12 }, (_, i) => `job-${i}`).sort((a, b) => (a < b ? -1 : 1));
     const jobs = bodies.map((body) => ({ body, orderingKey: body, keys: ['customer'], delayMs: 30_000 }));
     const ids = (await queue.addMany(jobs)).map(({ msgId }) => msgId);
     await client.admin().updateTopic('hooks', { queues: 4 });

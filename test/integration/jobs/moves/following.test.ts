@@ -44,7 +44,7 @@ async function streamIn({ app, until, nowMs }: Lab, brokerNames: readonly string
     placesOf: (body: string) =>
       runsOf(body)
         .map(({ key, place }) => `${key} ${place}`)
-        .sort(),
+        .sort((a, b) => (a < b ? -1 : 1)),
   };
 }
 
@@ -138,7 +138,7 @@ test('a held job is delayed, can be cancelled, and shows as stranded; jobs whose
 
     await topics.update('j', {});
     await until(() => ran.length === KEYS.length - 1);
-    expect(ran.slice(KEYS.length / 2).sort()).toEqual(held.sort());
+    expect(ran.slice(KEYS.length / 2).sort((a, b) => (a < b ? -1 : 1))).toEqual(held.sort((a, b) => (a < b ? -1 : 1)));
     expect(await stranded()).toBeUndefined();
   }));
 

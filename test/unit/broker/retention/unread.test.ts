@@ -152,7 +152,10 @@ test('unread topics never stop sends, and all that short disks delete is recorde
     expect(disks.fill(1, 'events')).toBe(true);
     await disks.check();
   }
-  expect(disks.drops.toSorted()).toEqual([`%UNREAD% events ${events.minOffset} disk`, '%UNREAD% jobs 5 disk']);
+  expect(disks.drops.toSorted((a, b) => (a < b ? -1 : 1))).toEqual([
+    `%UNREAD% events ${events.minOffset} disk`,
+    '%UNREAD% jobs 5 disk',
+  ]);
   disks.expectSameElsewhere();
 });
 

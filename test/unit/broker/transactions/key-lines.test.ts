@@ -210,7 +210,7 @@ describe('transactions that change one row, in any interleaving', () => {
     fc.assert(
       fc.property(plans(EARLY, EARLY, LATE), choices, (planned, chosen) => {
         const { database, reported, queue } = run(planned, chosen);
-        expect(queue.toSorted()).toEqual(database.toSorted());
+        expect(queue.toSorted((a, b) => a - b)).toEqual(database.toSorted((a, b) => a - b));
         if (reported.join() === database.join()) expect(queue).toEqual(database);
       }),
       { numRuns: 60 },
