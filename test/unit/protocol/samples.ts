@@ -306,6 +306,7 @@ export const REQUESTS: { readonly [O in keyof Requests]: Requests[O] } = {
     isTrial: false,
     after: [1, 9, 0, 8, 2, 7],
   },
+  [Op.jobRemoveListed]: { topic: 't', group: 'g', state: 'waiting', only: [[0, 8, 2, 7]], after: [] },
   [Op.delayCancel]: { id: 'AB'.repeat(16), topic: 't' },
   [Op.delayList]: { maxBuckets: 10 },
   [Op.transactionEnd]: { ...transaction, producerGroup: 'p', outcome: 'commit', source: 'producer' },
@@ -570,6 +571,7 @@ export const RESPONSES: { readonly [O in Exclude<keyof Responses, SendOp>]: Resp
   [Op.jobRun]: { isStarted: true },
   [Op.jobRetriesRun]: { upTo: 9, started: 2, hasMore: false },
   [Op.jobRemoveAll]: { removed: 5, running: 0, next: [2] },
+  [Op.jobRemoveListed]: { removed: 5, next: [0, 9, 0, 8, 2, 7] },
   [Op.delayCancel]: {},
   [Op.delayList]: {
     logTimeMs: 1,

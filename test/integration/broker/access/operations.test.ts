@@ -65,6 +65,7 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
   jobRun: [['Pub Topic:t', 'Sub Group:g']],
   jobRetriesRun: [['Pub Topic:t', 'Sub Group:g']],
   jobRemoveAll: [['Pub Topic:t', 'Sub Group:g']],
+  jobRemoveListed: [['Pub Topic:t', 'Sub Group:g']],
   pull: SUB_BOTH,
   offsetCommit: OFFSET_ACTIONS.map((action) => ['Sub Group:g', `${action} Topic:t`]),
   offsetFetch: [['Sub Group:g']],

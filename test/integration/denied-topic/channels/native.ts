@@ -160,6 +160,7 @@ const CHANGES = {
   jobRun: changes(job),
   jobRetriesRun: changes((t) => ({ ...both(t), upTo: Number.MAX_SAFE_INTEGER })),
   jobRemoveAll: changes((t) => ({ ...both(t), ...NO_FILTER, state: undefined })),
+  jobRemoveListed: changes((t) => ({ ...both(t), state: 'waiting', only: [[0, 1, t.queueId, t.offset]], after: [] })),
   jobQueueRegister: changes((t) => ({ ...both(t), begin: 'first' })),
   jobQueueMark: changes(both),
 

@@ -132,6 +132,7 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
   [Op.jobCount]: 'reads',
   [Op.jobRetriesRun]: 'repeatable',
   [Op.jobRemoveAll]: 'repeatable',
+  [Op.jobRemoveListed]: 'repeatable',
   [Op.jobRun]: {
     prepare: (broker, session) =>
       void broker.sent(session, 'T', 0, delayed({ delayMs: 60_000 }, { idHigh: ID_HIGH, idLow: 7 })),
