@@ -13,7 +13,7 @@ import { goTo, usePlace } from './navigation.ts';
 import { NAVIGATION, type Route, routeOf, sectionOf } from './routes.ts';
 import { loggedInUser, sessionChanged } from './session.ts';
 import { type Settings, TimeFormat, useSettings } from './settings.ts';
-import type { NextStep, Notice } from './view.ts';
+import { DialogHost, type NextStep, type Notice } from './view.ts';
 import { SearchForm } from './views/search-form.ts';
 
 const SECOND_MS = 1_000;
@@ -104,7 +104,9 @@ function Page({ place, route, settings, changeSettings }: PageProps): JSX.Elemen
       // not lost.
       isSearch && !error?.login ? h(SearchForm, { key: `form ${subject}`, query: place.query }) : null,
       error?.code === 'READ_ONLY' ? h(ReadOnly, { text: error.message }) : null,
-      answer === null ? placeholder : h(route.view, { key: subject, answer, place, refresh, notify }),
+      answer === null
+        ? placeholder
+        : h(DialogHost, { key: subject }, h(route.view, { answer, place, refresh, notify })),
       answer === null && error === null ? h('p', { class: 'secondary' }, 'Loading …') : null,
     ),
   );

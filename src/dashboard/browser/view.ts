@@ -1,5 +1,5 @@
-import { type ComponentChildren, h, type JSX } from 'preact';
-import { useState } from 'preact/hooks';
+import { type ComponentChildren, createContext, h, type JSX } from 'preact';
+import { useContext, useState } from 'preact/hooks';
 import type { ActionName } from '../api/actions.ts';
 import type { PageBase } from '../api/common.ts';
 import type { PageName, Pages } from '../api/pages.ts';
@@ -30,6 +30,19 @@ export interface ViewProps<N extends PageName> {
   readonly notify: (notice: Notice) => void;
 }
 
+const ShowDialog = createContext<(dialog: ActionButtonProps['dialog']) => void>(() => undefined);
+
+/** Holds the open dialog of a page. Its button may vanish at any refresh, such as with a row that leaves its list. */
+export function DialogHost({ children }: { readonly children?: ComponentChildren }): JSX.Element {
+  const [dialog, setDialog] = useState<JSX.Element | null>(null);
+  const show = (make: ActionButtonProps['dialog']): void => {
+    // An action can end after its dialog was closed, and must not close the next one then.
+    const opened: JSX.Element = make(() => setDialog((now) => (now === opened ? null : now)));
+    setDialog(opened);
+  };
+  return h(ShowDialog.Provider, { value: show }, children, dialog);
+}
+
 interface ActionButtonProps {
   readonly label: string;
   readonly action: ActionName;
@@ -58,10 +71,9 @@ export function ActionButton({
   isDisabled,
   children,
 }: ActionButtonProps): JSX.Element {
-  const [opened, setOpened] = useState<JSX.Element | null>(null);
-  const close = (): void => setOpened(null);
+  const showDialog = useContext(ShowDialog);
   const open = (): void =>
-    setOpened(
+    showDialog((close) =>
       answer.allowed.includes(action)
         ? dialog(close)
         : h(CommandDialog, { title: label.replace('…', ''), text: command, onClose: close }),
@@ -71,6 +83,5 @@ export function ActionButton({
     'span',
     null,
     h('button', { type: 'button', class: kind, disabled: isDisabled, onClick: open }, label, children),
-    opened,
   );
 }
