@@ -1,9 +1,9 @@
 import { jsonLine } from '../../base/printable.ts';
-import type { DeadLetter, DeadLetterPlace } from '../../client/admin/dead-letter.ts';
+import type { DeadLetter } from '../../client/admin/dead-letter.ts';
 import type { DeadLetterFilter } from '../api/actions.ts';
 import type { DeadLetterPage, DeadLetterRow, DeadLettersPage, ExportedDeadLetter } from '../api/dead-letters.ts';
 import { ANSWER_MS } from '../cluster.ts';
-import { badRequest, throwDenial } from '../refusal.ts';
+import { throwDenial } from '../refusal.ts';
 import { PAGE_ROWS, type Query } from '../rows.ts';
 import { bodyStartOf, contentOf, labelsOf, textOf } from '../search/content.ts';
 import { findDeadLetters, isListed } from '../search/find-dead-letters.ts';
@@ -15,12 +15,12 @@ const MAX_REASON = 500;
 /** A page shows what was found in this time, and a link that goes on. */
 const SEARCH_MS = 1_500;
 /** For a viewer who may not read the topic of a dead letter. */
-const HIDDEN = { tag: null, keys: [], reason: null } as const;
-const PLACE = /^([^:]+):([1-8]?\d{1,15})$/;
+const HIDDEN = { tag: null, keys: [], dedupKey: null, orderingKey: null, reason: null } as const;
 
 export async function deadLettersPage(sources: Sources, query: Query): Promise<DeadLettersPage> {
   const { lists } = sources;
   const group = query.text('group');
+  const filter = filterIn(query);
   const list = await lists.groups.get();
   const groups = [...list.value.groups.values()]
     .filter(({ deadLetters }) => deadLetters > 0)
@@ -32,17 +32,17 @@ export async function deadLettersPage(sources: Sources, query: Query): Promise<D
       ...answerOf(sources, [list], list.value.failed),
       group,
       groups,
+      filter,
       rows: [],
       total: 0,
       searched: 0,
       next: null,
     };
-  const before = placesIn(query.text('cursor'));
-  const bounds = { before, pageSize: PAGE_ROWS, enough: PAGE_ROWS, searchTimeoutMs: SEARCH_MS, timeoutMs: ANSWER_MS };
-  const found = await findDeadLetters(sources, group, filterIn(query), bounds);
+  const cursor = query.text('cursor');
+  const bounds = { cursor, pageSize: PAGE_ROWS, enough: PAGE_ROWS, searchTimeoutMs: SEARCH_MS, timeoutMs: ANSWER_MS };
+  const found = await findDeadLetters(sources, group, filter, bounds);
   if (found.letters.length === 0) throwDenial(found.failed);
 
-  const next = found.next?.map(({ brokerName, offset }) => `${brokerName}:${offset}`).join(',') ?? null;
   const readable = new ReadableTopics(sources);
   const rows: DeadLetterRow[] = [];
   for (const letter of found.letters)
@@ -53,10 +53,11 @@ export async function deadLettersPage(sources: Sources, query: Query): Promise<D
     ...answerOf(sources, [], found.failed),
     group,
     groups,
+    filter,
     rows,
     total: found.total,
     searched: found.searched,
-    next,
+    next: found.next,
   };
 }
 
@@ -73,6 +74,8 @@ function filterIn(query: Query): DeadLetterFilter {
   const topic = query.text('topic');
   return {
     text: query.text('filter') ?? '',
+    errorKind: query.text('errorKind') ?? '',
+    worker: query.text('worker') ?? '',
     notReplayed: query.text('notReplayed') === 'true',
     ...(topic !== null && { topic }),
   };
@@ -116,14 +119,7 @@ function factsOf({
 }: DeadLetter): Omit<DeadLetterRow, 'bodyStart'> {
   const cut = reason !== null && reason.length > MAX_REASON ? `${reason.slice(0, MAX_REASON)}…` : reason;
   const past = { attempts, replays, lastReplayMs, reason: cut, member };
-  return { brokerName, offset, msgId, diedMs: deadTimeMs, topic: origin.topic || null, ...labelsOf(message), ...past };
-}
-
-/** @throws Refusal BAD_REQUEST */
-function placesIn(cursor: string | null): DeadLetterPlace[] {
-  return (cursor?.split(',') ?? []).map((text) => {
-    const [, brokerName, offset] = PLACE.exec(text) ?? [];
-    if (brokerName === undefined) throw badRequest('cursor is not valid: pass `next` of an earlier answer unchanged');
-    return { brokerName, offset: Number(offset) };
-  });
+  const { dedupKey = null, orderingKey = null } = message.hasSoundProperties ? message : {};
+  const labels = { ...labelsOf(message), dedupKey, orderingKey };
+  return { brokerName, offset, msgId, diedMs: deadTimeMs, topic: origin.topic || null, ...labels, ...past };
 }

@@ -2,7 +2,7 @@
 
 import type { Fairness, GroupLimit, PauseOptions } from '../../client/admin/group-controls-types.ts';
 import type { GroupSettings } from '../../protocol/operations/group-controls.ts';
-import type { RemovableState } from '../../protocol/operations/job-lists.ts';
+import type { ListedPlace, RemovableState } from '../../protocol/operations/job-lists.ts';
 
 /** A broker group that did not answer. The rest of the answer is valid, without the part of this group. */
 export interface FailedGroup {
@@ -25,8 +25,12 @@ export interface DeadLetterAddress {
 }
 
 export interface DeadLetterFilter {
-  /** Part of the last error, the topic, a key, the tag, the member or the message id, in any letter case. */
+  /** Part of the last error, the topic, a key of any sort, the tag, the member or the message id, in any letter case. */
   readonly text?: string;
+  /** As in JobNarrowing. */
+  readonly errorKind?: string;
+  /** The complete name of the member whose handler failed. */
+  readonly worker?: string;
   readonly notReplayed?: boolean;
   /** Their original topic. */
   readonly topic?: string;
@@ -40,6 +44,8 @@ export interface JobNarrowing {
   readonly orderingKey?: string;
   /** Part of its last error, in any letter case. “…” stands for any text. */
   readonly error?: string;
+  /** `value` of an entry among the most frequent errors. */
+  readonly errorKind?: string;
   readonly worker?: string;
 }
 
@@ -50,40 +56,22 @@ interface JobQueue {
   readonly topic: string;
 }
 
-/** Where a removal goes on in each broker group. */
-export type RemovalPlaces = readonly {
-  readonly brokerName: string;
-  readonly after: readonly number[];
-  readonly isSecondWalk?: boolean;
-}[];
+/**
+ * One step of the search for the rows of a list. Pass `next` as `cursor` until it is null. The action then takes the
+ * rows that were found, at most 1,000 in a request, and so never touches one that came later. The search fails if a
+ * broker group does not answer.
+ */
+interface SearchStep<Request, Found> {
+  readonly request: Request & { readonly cursor?: string };
+  readonly answer: Found & { readonly next: string | null };
+}
 
 export interface RemovalResult {
+  /** Without those that have left the list since they were found. */
   readonly removed: number;
-  /** Dead letters that stay, because they were replayed. */
-  readonly replayed?: number;
-  readonly next: RemovalPlaces;
+  /** An answer of a broker was lost, so more of the chosen ones may be removed. */
+  readonly isLowerBound?: boolean;
   readonly failed: readonly FailedGroup[];
-}
-
-/** One step through the jobs of a state. Pass `next` as `places` until it is empty. */
-interface RemovalStep {
-  readonly request: JobQueue & {
-    readonly state: RemovableState;
-    readonly narrowing: JobNarrowing;
-    readonly places?: RemovalPlaces;
-  };
-  readonly answer: RemovalResult;
-}
-
-/** The same for dead letters: the chosen ones, or all that the list has with this filter. */
-interface DeadRemovalStep {
-  readonly request: {
-    readonly group: string;
-    readonly letters?: readonly DeadLetterChoice[];
-    readonly filter?: DeadLetterFilter;
-    readonly places?: RemovalPlaces;
-  };
-  readonly answer: RemovalResult;
 }
 
 export interface TopicGroupRow {
@@ -156,8 +144,8 @@ export interface ReplayPreview {
   readonly count: number;
   /** How many of them were replayed before. */
   readonly again: number;
-  /** With a filter: the dead letters that match, for `replay`. */
-  readonly letters?: readonly DeadLetterChoice[];
+  /** The dead letters that were counted, for `replay`. */
+  readonly letters: readonly DeadLetterChoice[];
   /** With a filter: whether there may be further, older ones. */
   readonly hasMore?: boolean;
   /** The topics that get the messages, and every consumer group that reads them. `groups` null = not known yet. */
@@ -234,15 +222,11 @@ export interface Actions {
     };
     readonly answer: ReplayResult;
   };
-  /** Finds retries that match, for `runRetries`. Pass `next` as `cursor` until it is null. */
-  readonly previewRun: {
-    readonly request: JobQueue & { readonly narrowing: JobNarrowing; readonly cursor?: string };
-    readonly answer: {
-      readonly places: readonly JobPlace[];
-      readonly next: string | null;
-      readonly failed: readonly FailedGroup[];
-    };
-  };
+  /** Finds retries that match, for `runRetries`. */
+  readonly previewRun: SearchStep<
+    JobQueue & { readonly narrowing: JobNarrowing },
+    { readonly places: readonly JobPlace[] }
+  >;
   /**
    * Makes all retries due, or at most 1,000 chosen ones. Those of the broker groups in `failed` may still wait. Safe to
    * repeat.
@@ -253,17 +237,37 @@ export interface Actions {
   };
   /** Refused with CHANGED if the job does not wait for a time. */
   readonly runJob: { readonly request: JobQueue & { readonly msgId: string }; readonly answer: Done };
-  /** Refused with CHANGED if the job has ended. */
-  readonly removeJob: { readonly request: JobQueue & { readonly msgId: string }; readonly answer: Done };
-  /** Removes a job even if a worker runs it. */
-  readonly endJob: Actions['removeJob'];
-  /** Counts the jobs that `removeJobs` would remove. */
-  readonly previewRemove: RemovalStep;
+  /** Refused with CHANGED if the job has ended, or is a dead letter by now. */
+  readonly removeJob: {
+    readonly request: JobQueue & {
+      readonly msgId: string;
+      /** It is to be cancelled for all groups. Refused with CHANGED if it has entered its queue. */
+      readonly isDelayed?: boolean;
+    };
+    readonly answer: Done;
+  };
+  /** Removes a job even if a worker runs it. Refused as `removeJob`. */
+  readonly endJob: Actions['runJob'];
+  /** Finds the jobs of a list, for `removeJobs`. */
+  readonly previewRemove: SearchStep<
+    JobQueue & { readonly state: RemovableState; readonly narrowing: JobNarrowing },
+    { readonly jobs: readonly ListedPlace[] }
+  >;
   /** Safe to repeat. */
-  readonly removeJobs: RemovalStep;
-  readonly previewRemoveDead: DeadRemovalStep;
+  readonly removeJobs: {
+    readonly request: JobQueue & { readonly state: RemovableState; readonly jobs: readonly ListedPlace[] };
+    readonly answer: RemovalResult;
+  };
+  /** Finds the dead letters of a list, for `removeDead`. Those that were `replayed` cannot be removed. */
+  readonly previewRemoveDead: SearchStep<
+    { readonly group: string; readonly filter: DeadLetterFilter },
+    { readonly letters: readonly DeadLetterAddress[]; readonly replayed: number }
+  >;
   /** Safe to repeat. */
-  readonly removeDead: DeadRemovalStep;
+  readonly removeDead: {
+    readonly request: { readonly group: string; readonly letters: readonly DeadLetterAddress[] };
+    readonly answer: RemovalResult;
+  };
   /** Replaces all settings of the group. */
   readonly setGroupSettings: {
     readonly request: { readonly group: string; readonly settings: GroupSettings };

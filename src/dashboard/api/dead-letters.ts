@@ -1,4 +1,4 @@
-import type { DeadLetterAddress, MessagePlace } from './actions.ts';
+import type { DeadLetterAddress, DeadLetterFilter, MessagePlace } from './actions.ts';
 import type { PageBase } from './common.ts';
 import type { BodyStart, MessageContent } from './messages.ts';
 
@@ -11,6 +11,8 @@ export interface DeadLetterRow extends DeadLetterAddress {
   readonly topic: string | null;
   readonly tag: string | null;
   readonly keys: readonly string[];
+  readonly dedupKey: string | null;
+  readonly orderingKey: string | null;
   readonly size: number;
   readonly attempts: number;
   readonly replays: number;
@@ -26,6 +28,8 @@ export interface DeadLettersPage extends PageBase {
   readonly group: string | null;
   /** Groups with dead letters, most first, at most 500. */
   readonly groups: readonly { readonly group: string; readonly deadLetters: number }[];
+  /** The filter that chose `rows`. */
+  readonly filter: DeadLetterFilter;
   /** Newest first. Other orders don't exist. */
   readonly rows: readonly DeadLetterRow[];
   /** Number of dead letters of the group, also those that do not match the filter. */

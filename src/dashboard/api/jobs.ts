@@ -50,6 +50,8 @@ export interface JobsPage extends PageBase {
 export interface Frequent {
   readonly text: string;
   readonly count: number;
+  /** As `errorKind` or `worker` of a list, it selects exactly the jobs that were counted here. */
+  readonly value: string;
 }
 
 /** What the retries or dead letters of a group in one topic have in common. */

@@ -6,7 +6,7 @@ import { listQuery } from './list.ts';
 import type { ViewProps } from './view.ts';
 import { BrokersView } from './views/brokers.ts';
 import { DeadLetterView } from './views/dead-letter.ts';
-import { DeadLettersView } from './views/dead-letters.ts';
+import { DeadLettersView, lettersQuery } from './views/dead-letters.ts';
 import { GroupView } from './views/group.ts';
 import { GroupsView } from './views/groups.ts';
 import { MessageView } from './views/message.ts';
@@ -86,12 +86,7 @@ function pageOf(place: PageAddress): Omit<Route, 'subject'> | null {
       return route('message', 'Message', query, MessageView, SEARCH_REFRESH_MS);
     case 'dead-letters':
       return brokerName === undefined || name === undefined
-        ? route(
-            'deadLetters',
-            'Dead letters',
-            { group: name, cursor: query['cursor'], filter: query['filter'], notReplayed: query['notReplayed'] },
-            DeadLettersView,
-          )
+        ? route('deadLetters', 'Dead letters', { group: name, ...lettersQuery(place) }, DeadLettersView)
         : route('deadLetter', 'Dead letter', { group: name, brokerName, offset }, DeadLetterView, SEARCH_REFRESH_MS);
     case 'brokers':
       return route('brokers', 'Brokers', listQuery(place), BrokersView);

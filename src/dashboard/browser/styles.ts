@@ -172,12 +172,18 @@ button.fold[aria-expanded="true"]::before { rotate: 90deg; }
 .narrowing { display: flex; flex-wrap: wrap; gap: 8px; padding: 12px 16px; }
 .narrowing input.filter { flex: 0 1 150px; width: 0; }
 .narrowing input[aria-label^="Error"] { flex: 1 1 200px; max-width: 480px; }
+.narrowing .chosen { max-width: min(100%, 320px); gap: 8px; border-color: var(--accent); background: var(--selected); }
+.narrowing .chosen > :first-child { overflow: hidden; text-overflow: ellipsis; }
+.narrowing .chosen bdi { white-space: nowrap; }
 .narrowing .acts:empty { display: none; }
 .tabs + .jobs :is(thead th, .cards thead tr) { border-top: 0; }
 .jobs td .acts { flex-wrap: nowrap; justify-content: end; }
 .jobs td:has(> .body-start) { width: 30%; }
 .jobs table:has(.reason) td:has(> .body-start) { width: 19%; }
-.jobs td:has(.long), .jobs tbody th:has(.long) { min-width: 140px; }
+:is(.jobs, .letters) tbody :is(th, td):has(.long) { min-width: 96px; }
+:is(.jobs, .letters) :is(th, td):not(:first-child, :last-child) { padding-left: 8px; padding-right: 8px; }
+:is(.jobs, .letters) .reason { min-width: 160px; }
+.jobs table:not(.cards) td:has(> .acts) { position: sticky; right: 0; background: var(--panel); }
 .bars { display: block; color: var(--plot-1); stroke-width: 2; box-shadow: 0 1px var(--line); }
 .bars path { stroke: currentColor; }
 .queues :is(th, td):not(:first-child, :last-child) { padding-left: 8px; padding-right: 8px; }

@@ -1,31 +1,74 @@
-/** In a kind of error, it stands for any text. */
+/**
+ * # Kinds of errors
+ *
+ * Errors that differ only in an id are one kind. Its text is their headline, with a gap for each rare word. So a host
+ * that many errors name stays, even if its name is a number.
+ *
+ * The text alone cannot select a kind: “Error: …” also fits “Error: timeout”. So a kind has a second line, with
+ * frequent words that its gaps do not stand for. With both lines it selects the same errors, however the list changes.
+ */
+import type { Frequent } from '../api/jobs.ts';
+import { headlineOf, kindText } from '../texts/job-texts.ts';
+
+/** It stands for rare words in a kind, and for any text in what the user types. */
 const GAP = '…';
-const MAX_LINE = 300;
 /** Up to this number, different errors are shown as they are. */
 const FEW = 5;
 /** A word in a smaller part of the errors is taken for an id. */
 const RARE = 0.01;
 /** A host with its dots and its port is one word; the parts of a path are several. */
-const WORD = /[^\s/?&=,;'"()[\]{}<>]+/g;
+const WORD = /[^\s/?&=,;'"()[\]{}<>…]+/g;
 
-/**
- * Reduces errors to their kinds: the first line, with a gap for each rare word. So errors that differ in an id are one
- * kind, but a host that many of them name stays, even if its name is a number.
- * @returns the kind of each error
- */
-export function errorKinds(errors: readonly string[]): string[] {
-  const lines = errors.map((error) => (error.split('\n', 1)[0] as string).slice(0, MAX_LINE));
-  if (new Set(lines).size <= FEW) return lines;
-  const counts = new Map<string, number>();
-  for (const line of lines) for (const word of new Set(line.match(WORD))) counts.set(word, (counts.get(word) ?? 0) + 1);
-  const least = Math.max(2, lines.length * RARE);
-  return lines.map((line) =>
-    line.replace(WORD, (word) => ((counts.get(word) as number) < least ? GAP : word)).replace(/…(\s*…)+/g, GAP),
-  );
+const wordsOf = (line: string): string[] => line.match(WORD) ?? [];
+
+function reduced(line: string, kept: ReadonlySet<string>): string {
+  return line.replace(WORD, (word) => (kept.has(word) ? word : GAP)).replace(/…(\s*…)+/g, GAP);
 }
 
-/** The texts between the gaps of a kind, or of what the user has typed, in lower case. */
-export function partsOfKind(kind: string): string[] {
-  const parts = kind.toLowerCase().split(GAP);
+/** The most frequent kinds first. `value` is for isOfKind(). Errors without a text have no kind. */
+export function frequentKinds(errors: readonly string[], limit: number): Frequent[] {
+  const lines = errors.map(headlineOf).filter((line) => line !== '');
+  const frequent = frequentWords(lines);
+  const texts = lines.map((line) => reduced(line, frequent));
+  const distinct = new Set(lines);
+
+  return mostFrequent(texts, limit).map(({ text, count }) => {
+    const own = new Set(wordsOf(text));
+    const excepted = new Set<string>();
+    for (const line of distinct) {
+      if (reduced(line, own) !== text) continue;
+      const others = wordsOf(line).filter((word) => frequent.has(word) && !own.has(word));
+      if (others[0] !== undefined && !others.some((word) => excepted.has(word))) excepted.add(others[0]);
+    }
+    return { text, count, value: [text, [...excepted].sort().join(' ')].join('\n').trim() };
+  });
+}
+
+function frequentWords(lines: readonly string[]): Set<string> {
+  const counts = new Map<string, number>();
+  for (const line of lines) for (const word of new Set(wordsOf(line))) counts.set(word, (counts.get(word) ?? 0) + 1);
+  const least = new Set(lines).size <= FEW ? 1 : Math.max(2, lines.length * RARE);
+  return new Set([...counts].flatMap(([word, count]) => (count < least ? [] : word)));
+}
+
+export function mostFrequent(texts: readonly string[], limit: number): Frequent[] {
+  const all = [...Map.groupBy(texts, (text) => text)].map(([text, { length: count }]) => ({
+    text,
+    count,
+    value: text,
+  }));
+  return all.sort((a, b) => b.count - a.count || (a.text < b.text ? -1 : 1)).slice(0, limit);
+}
+
+export function isOfKind(error: string, kind: string): boolean {
+  return reduced(headlineOf(error), new Set(wordsOf(kind))) === kindText(kind);
+}
+
+/** The words that every error of a kind has. */
+export const wordsOfKind = (kind: string): string[] => wordsOf(kindText(kind));
+
+/** The texts between the gaps of what the user has typed, in lower case. */
+export function typedParts(typed: string): string[] {
+  const parts = typed.toLowerCase().split(GAP);
   return parts.map((part) => part.trim()).filter((part) => part !== '');
 }

@@ -70,5 +70,20 @@ export function jobDetails(
     letter !== undefined && letter.replays > 0 && counted(letter.replays, 'replay'),
   ];
   const facts = parts.filter((part) => part !== false).join(', ');
-  return reason === undefined ? facts : `${facts}: ${reason.split('\n', 1)[0]}`;
+  return reason === undefined ? facts : `${facts}: ${headlineOf(reason)}`;
 }
+
+/**
+ * An error in one line. That is its first line, unless this only introduces the rest, as in Prisma's and Zod's errors.
+ * Then it is all that comes before the stack.
+ */
+export function headlineOf(error: string): string {
+  const [first = ''] = error.split('\n', 1);
+  if (!/(^|[:[{])\s*$/.test(first)) return first.trim();
+
+  const [message = ''] = error.split(/\n +at /, 1);
+  return message.replace(/\s+/g, ' ').trim();
+}
+
+/** What people see of a kind of error (`../search/error-kinds.ts`). */
+export const kindText = (kind: string): string => kind.split('\n', 1)[0] as string;

@@ -121,7 +121,7 @@ test('a replayed dead letter is listed, and the dialog says that it stays', PATI
   ]);
   const letters = client.admin().deadLetters('pushes');
   await letters.replayAll({ filter: ({ message }) => message.keys.includes('job-1') });
-  await page.goto(`${origin}/#/dead-letters/pushes`);
+  await page.goto(`${origin}/#/dead-letters/pushes?replayed=true`);
   await press('Remove all…');
   await page.getByText('1 dead letter was replayed, and stays').waitFor();
   await press('Remove 1 dead letter');

@@ -147,8 +147,8 @@ describe('a real cluster with faults', TIMEOUT, () => {
     await press('Continue');
     await press('Replay 1 dead letter');
     await expect.poll(() => troubled.mailed, TIMEOUT).toEqual(['user-1', 'corrected']);
-    await open('dead-letters/mailer?notReplayed=true');
-    await press('Replay all that match…');
+    await open('dead-letters/mailer');
+    await press('Replay all…');
     await press('Replay 1 dead letter');
     await expect.poll(() => troubled.mailed, TIMEOUT).toEqual(['user-1', 'corrected', 'user-2']);
   });

@@ -115,9 +115,12 @@ describe('refresh', () => {
     await page.getByLabel(`Select ${ANSWERS.deadLetters.rows[4]?.msgId}`).check();
     await page.getByLabel('Find a topic, group').fill('half a wo');
     await page.evaluate('scrollTo(0, 90)');
-    host.answers.deadLetters = { ...ANSWERS.deadLetters, total: 4_321 };
+    host.answers.deadLetters = {
+      ...ANSWERS.deadLetters,
+      rows: ANSWERS.deadLetters.rows.map((row) => ({ ...row, attempts: 4_321 })),
+    };
     await refresh();
-    await page.getByText('4,321 dead letters').waitFor();
+    await page.getByText('4,321').first().waitFor();
     expect(await page.evaluate('[document.activeElement.type, document.activeElement.value, scrollY]')).toEqual([
       'search',
       'half a wo',
@@ -549,7 +552,6 @@ describe('actions', () => {
     const letters = [{ brokerName: 'a', offset: 104, replays: 0 }];
     host.actionAnswers.previewReplay = { ...ACTION_ANSWERS.previewReplay, count: 1, letters, hasMore: true };
     await open('dead-letters/billing');
-    await page.getByLabel('Not replayed yet').check();
     await page.getByLabel('Filter by error, topic or key').fill('price');
     await page.waitForURL(/filter=price/);
     await page.getByRole('button', { name: 'Replay all that match…' }).click();
@@ -635,26 +637,26 @@ test('matching retries are run in pieces, and a piece that fails is sent again w
   );
 });
 
-test('the jobs of a narrowed list are counted, and then removed in steps', async () => {
-  const places = [{ brokerName: 'a', after: [0, 1, 2] }];
-  await page.route(/ui\/api\/act/, (route) => {
-    const request = route.request().postDataJSON();
-    const isFirst = request.act === 'removeJobs' && request.places === undefined;
-    return isFirst ? route.fulfill({ json: { removed: 7, next: places, failed: [] } }) : route.continue();
-  });
+test('the jobs of a narrowed list are counted, and then removed in pieces', async () => {
+  let pieces = 0;
+  await page.route(/ui\/api\/act/, (route) =>
+    route.request().postDataJSON().act === 'removeJobs' && ++pieces === 1
+      ? route.fulfill({ json: { removed: 1_000, failed: [] } })
+      : route.continue(),
+  );
   const pop = { waiting: 12_345, inProgress: 0, retrying: 54, consumers: [], consumerCount: 0, messages: [] };
   host.answers.group = { ...ANSWERS.group, members: [], memberCount: 0, pop };
   await open('groups/billing?state=retrying&orderingKey=acme');
   await page.getByRole('button', { name: 'Remove all that match…' }).click();
-  const remove = page.getByRole('button', { name: 'Remove 12,000 jobs' });
+  const remove = page.getByRole('button', { name: 'Remove 1,200 jobs' });
   await remove.waitFor();
   await takePicture(page, 'dialog-remove-all', false);
   await remove.click();
-  await page.getByText('Removed 11,997 jobs.').waitFor();
-  const request = { group: 'billing', topic: 'orders', state: 'retrying', narrowing: { orderingKey: 'acme' } };
+  await page.getByText('Removed 1,190 jobs. 10 had changed since the count.').waitFor();
+  const request = { group: 'billing', topic: 'orders', state: 'retrying' };
   expect(host.actions).toEqual([
-    { act: 'previewRemove', ...request },
-    { act: 'removeJobs', ...request, places },
+    { act: 'previewRemove', ...request, narrowing: { orderingKey: 'acme' } },
+    { act: 'removeJobs', ...request, jobs: ACTION_ANSWERS.previewRemove.jobs.slice(1_000) },
   ]);
 });
 

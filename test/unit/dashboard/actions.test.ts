@@ -140,6 +140,7 @@ describe('dead letters', () => {
     const letters = [1, 2].map((offset) => ({ brokerName: 'a', offset, replays: 0 }));
     expect(await act({ act: 'previewReplay', group: 'billing', letters })).toMatchObject({
       count: 1,
+      letters: letters.slice(0, 1),
       topics: [{ topic: 'orders', count: 1, groups: ['billing', 'mail'] }],
       refused: [{ offset: 2, code: 'TOPIC_NOT_FOUND' }],
     });
@@ -151,6 +152,7 @@ describe('dead letters', () => {
     const letters = [{ brokerName: 'a', offset: 2, replays: 0 }];
     expect(await act({ act: 'previewReplay', group: 'billing', letters, topic: 'orders' })).toEqual({
       count: 1,
+      letters,
       again: 0,
       topics: [{ topic: 'orders', count: 1, groups: ['mail'] }],
       refused: [],

@@ -1,9 +1,18 @@
+import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { hasParts } from '../../../src/base/text-parts.ts';
-import { errorKinds, partsOfKind } from '../../../src/dashboard/search/error-kinds.ts';
+import { frequentKinds, isOfKind, typedParts } from '../../../src/dashboard/search/error-kinds.ts';
 
 const times = (count: number, error: (i: number) => string): string[] =>
   Array.from({ length: count }, (_, i) => error(i));
+
+/** The text of each entry, its count, and the number of errors that it selects. */
+const entriesOf = (errors: readonly string[]): [string, number, number][] =>
+  frequentKinds(errors, 20).map(({ text, count, value }) => [
+    text,
+    count,
+    errors.filter((error) => isOfKind(error, value)).length,
+  ]);
 
 test('errors that differ in an id are one kind, and hosts that differ in a digit are two', () => {
   const errors = [
@@ -14,22 +23,53 @@ test('errors that differ in an id are one kind, and hosts that differ in a digit
     ...times(200, (i) => `Error: POST http://10.0.0.8:443/orders/${i}?try=${i + 1_000} failed`),
     ...times(100, (i) => `Error: no such user ann${i} smith${i}`),
   ];
-  const kinds = errorKinds(errors);
-  expect([...new Set(kinds)]).toEqual([
-    'Error: POST http://10.0.0.7:443/orders/…?try=… failed',
-    'Error: POST http://10.0.0.8:443/orders/…?try=… failed',
-    'Error: no such user …',
+  expect(entriesOf(errors)).toEqual([
+    ['Error: POST http://10.0.0.7:443/orders/…?try=… failed', 700, 700],
+    ['Error: POST http://10.0.0.8:443/orders/…?try=… failed', 200, 200],
+    ['Error: no such user …', 100, 100],
   ]);
-  for (const kind of new Set(kinds))
-    expect(errors.map((error) => hasParts(error, partsOfKind(kind)))).toEqual(kinds.map((each) => each === kind));
 });
 
-test('a few different errors stay as they are', () => {
-  expect(errorKinds(['timeout at a', 'timeout at b\n    at stack'])).toEqual(['timeout at a', 'timeout at b']);
+test('a few different errors stay as they are, and one does not select a longer one', () => {
+  expect(entriesOf(['Request failed', 'Request failed\n    at stack', 'Request failed with status 400'])).toEqual([
+    ['Request failed', 2, 2],
+    ['Request failed with status 400', 1, 1],
+  ]);
+});
+
+test('the kind of the rare errors does not select the frequent ones', () => {
+  const errors = [...times(21, () => 'Error: timeout'), ...times(5, (i) => `Error: e${i} f${i}`)];
+  expect(entriesOf(errors)).toEqual([
+    ['Error: timeout', 21, 21],
+    ['Error: …', 5, 5],
+  ]);
+});
+
+test('errors that begin with a line break are told apart by their further lines', () => {
+  const prisma = (cause: string, line: number): string =>
+    `Error: \nInvalid \`prisma.user.create()\` invocation:\n\n${cause}\n    at save (users.js:${line})`;
+  expect(entriesOf([prisma('Unique constraint', 1), prisma('Unique constraint', 2), prisma('Timed out', 1)])).toEqual([
+    ['Error: Invalid `prisma.user.create()` invocation: Unique constraint', 2, 2],
+    ['Error: Invalid `prisma.user.create()` invocation: Timed out', 1, 1],
+  ]);
+});
+
+test('each entry selects as many errors as it counts', () => {
+  const piece = fc.oneof(
+    fc.constantFrom('Error:', 'failed', 'Failed', ' ', ' ', '\n', '/', '…'),
+    fc.nat(30).map(String),
+  );
+  const error = fc.array(piece, { maxLength: 6 }).map((pieces) => pieces.join(''));
+  fc.assert(
+    fc.property(fc.array(error, { maxLength: 60, size: 'max' }), (errors) => {
+      for (const [text, counted, selected] of entriesOf(errors)) expect(selected, text).toBe(counted);
+    }),
+    { numRuns: 500 },
+  );
 });
 
 test('the parts of a typed text match in any case, but only in their order', () => {
   expect(
-    ['REFUSED … acme', 'acme…refused', ' '].map((typed) => hasParts('refused by Acme', partsOfKind(typed))),
+    ['REFUSED … acme', 'acme…refused', ' '].map((typed) => hasParts('refused by Acme', typedParts(typed))),
   ).toEqual([true, false, true]);
 });

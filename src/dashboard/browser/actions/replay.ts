@@ -1,25 +1,18 @@
 import { type ComponentChildren, h, type JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import type {
-  DeadLetterChoice,
-  DeadLetterEdits,
-  DeadLetterFilter,
-  RefusedDeadLetter,
-  ReplayPreview,
-  ReplayResult,
-} from '../../api/actions.ts';
+import type { DeadLetterEdits, RefusedDeadLetter, ReplayPreview, ReplayResult } from '../../api/actions.ts';
 import { formatCount, formatNumberOf } from '../../texts/format.ts';
 import { Dialog, Failed, useAction, usePreview } from '../dialog.ts';
 import { Name } from '../elements.ts';
 import type { Notice } from '../view.ts';
+import { isTicked, type LetterSelection, selectionFacts } from './dead-letter-selection.ts';
 
 /** Above this, the number of dead letters must be typed. */
 const MANY = 100;
 
 interface ReplayProps {
   readonly group: string;
-  /** The dead letters, or a filter that chooses them. */
-  readonly letters: readonly DeadLetterChoice[] | DeadLetterFilter;
+  readonly letters: LetterSelection;
   readonly onClose: () => void;
   readonly refresh: () => void;
   readonly notify: (notice: Notice) => void;
@@ -57,16 +50,14 @@ export function ReplayDialog({
   const edited = Object.keys(changes ?? {});
   const mayRetry = ownGroupOnly && edited.length === 0;
   const retry = mayRetry && !isRepeating;
-  const chosen = isList(letters)
+  const chosen = isTicked(letters)
     ? letters.flatMap(({ brokerName, offset, replays }) =>
         retry && replays > 0 ? [] : { brokerName, offset, replays },
       )
     : null;
   const newTopic = changes?.topic === undefined ? {} : { topic: changes.topic };
   const choice =
-    chosen === null
-      ? { filter: { ...letters, ...(retry && { notReplayed: true }) } as DeadLetterFilter }
-      : { letters: chosen };
+    chosen === null ? { filter: { ...letters, ...(retry && { notReplayed: true }) } } : { letters: chosen };
   const { answer: plan, error: failure } = usePreview(
     'previewReplay',
     chosen?.length === 0 ? null : { group, ...choice, ...newTopic },
@@ -79,7 +70,7 @@ export function ReplayDialog({
       'replay',
       {
         group,
-        letters: chosen ?? plan?.letters ?? [],
+        letters: plan?.letters ?? [],
         ownGroupOnly,
         ...(retry && { retry }),
         ...(changes && { changes }),
@@ -109,6 +100,7 @@ export function ReplayDialog({
         plan === null ? 'Replay' : `Replay ${formatNumberOf(plan.count, 'dead letter')}`,
       ),
     },
+    selectionFacts(letters),
     plan === null ? pending : h(Receivers, { plan, onlyGroup: ownGroupOnly ? group : null }),
     check('Only for this group', ownGroupOnly, setOwnGroupOnly),
     mayRetry ? check('Also if it was replayed before, or a newer job has its key', isRepeating, setIsRepeating) : null,
@@ -139,10 +131,6 @@ function check(label: string, checked: boolean, set: (checked: boolean) => void)
   );
 }
 
-function isList(letters: ReplayProps['letters']): letters is readonly DeadLetterChoice[] {
-  return Array.isArray(letters);
-}
-
 function Receivers({
   plan,
   onlyGroup,
@@ -161,7 +149,7 @@ function Receivers({
     { class: 'stack' },
     count + refused.length === 0
       ? h('p', null, 'No dead letter matches.')
-      : h('p', null, `They are sent to their topics again. ${others}. The dead letters stay in the list.`),
+      : h('p', null, `They are sent to their topics again. ${others}. The dead letters stay as a record.`),
     again === 0
       ? null
       : h('p', { class: 'warning' }, `${formatCount(again)} of these ${again === 1 ? 'was' : 'were'} replayed before.`),

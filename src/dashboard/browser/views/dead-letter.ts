@@ -21,6 +21,8 @@ export function DeadLetterView({ answer, refresh, notify }: ViewProps<'deadLette
     ['Attempts', formatCount(letter.attempts)],
     ['Failed at', h(Name, { text: letter.member ?? '–' })],
     ['Keys', h(Name, { text: letter.keys.join(', ') || '–' })],
+    ['Deduplication key', h(Name, { text: letter.dedupKey ?? '–' })],
+    ['Ordering key', h(Name, { text: letter.orderingKey ?? '–' })],
     ['Tag', h(Name, { text: letter.tag ?? '–' })],
     ['Size', formatBytes(letter.size)],
     [
@@ -55,7 +57,9 @@ export function DeadLetterView({ answer, refresh, notify }: ViewProps<'deadLette
       Panel,
       {
         title: 'Last error',
-        tools: h(Link, { path: ['message'], query: { id: letter.msgId, group } }, 'Show the original'),
+        // A replay has the same id, and may have been edited.
+        tools:
+          letter.topic !== null && h(Link, { path: ['message'], query: { ...origin, group } }, 'Show the original'),
       },
       reason === null
         ? h('p', { class: 'pad secondary' }, 'The handler did not report why it failed.')

@@ -1,17 +1,20 @@
 import { h, type JSX } from 'preact';
-import { useState } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
 import type { DeadLetterFilter } from '../../api/actions.ts';
 import type { DeadLetterRow } from '../../api/dead-letters.ts';
 import { formatCount, formatNumberOf, shellWord, UNKNOWN } from '../../texts/format.ts';
+import { headlineOf } from '../../texts/job-texts.ts';
+import { keysOf } from '../actions/dead-letter-selection.ts';
 import { DownloadButton } from '../actions/download.ts';
-import { RemoveDeadLettersDialog } from '../actions/remove-jobs.ts';
+import { RemoveDeadLettersDialog } from '../actions/remove-dead-letters.ts';
 import { ReplayDialog } from '../actions/replay.ts';
-import { addressOf } from '../address.ts';
+import { addressOf, given, type PageAddress, type Query } from '../address.ts';
 import { BODY_COLUMN } from '../body-start.ts';
 import { Empty, emptyTitle, Head, Link, Name, NameLink, NoneVisible, Time, TimeTitle } from '../elements.ts';
 import { type Column, Filter, Table } from '../list.ts';
 import { changeQuery } from '../navigation.ts';
 import { ActionButton, type ViewProps } from '../view.ts';
+import { ChosenEntry } from './chosen-entry.ts';
 
 /** Without a group in the address, the groups that have dead letters. */
 export function DeadLettersView(props: ViewProps<'deadLetters'>): JSX.Element {
@@ -78,8 +81,8 @@ function columnsFor(group: string): readonly Column<DeadLetterRow>[] {
     {
       id: 'keys',
       title: 'Keys',
-      cell: ({ keys }) => h(Name, { text: keys.join(', ') }),
-      hasValue: ({ keys }) => keys.length > 0,
+      cell: (letter) => h(Name, { text: keysOf(letter).join(', ') }),
+      hasValue: (letter) => keysOf(letter).length > 0,
     },
     { id: 'tag', title: 'Tag', cell: ({ tag }) => h(Name, { text: tag ?? '' }), hasValue: ({ tag }) => tag !== null },
     BODY_COLUMN,
@@ -87,11 +90,20 @@ function columnsFor(group: string): readonly Column<DeadLetterRow>[] {
       id: 'reason',
       title: 'Last error',
       isText: true,
-      cell: ({ reason }) => (reason === null ? UNKNOWN : h('span', { class: 'reason' }, h(Name, { text: reason }))),
+      cell: ({ reason }) =>
+        reason === null
+          ? UNKNOWN
+          : h('span', { class: 'reason', title: reason }, h(Name, { text: headlineOf(reason) })),
     },
     { id: 'member', title: 'Failed at', cell: ({ member }) => (member === null ? UNKNOWN : h(Name, { text: member })) },
     { id: 'attempts', title: 'Attempts', isNumber: true, cell: ({ attempts }) => formatCount(attempts) },
-    { id: 'replays', title: 'Replays', isNumber: true, cell: ({ replays }) => formatCount(replays) },
+    {
+      id: 'replays',
+      title: 'Replays',
+      isNumber: true,
+      cell: ({ replays }) => formatCount(replays),
+      hasValue: ({ replays }) => replays > 0,
+    },
   ];
 }
 
@@ -101,34 +113,67 @@ interface ListProps extends ViewProps<'deadLetters'> {
   readonly topic?: string | undefined;
 }
 
+/** The list leaves out replayed letters unless it is asked for them, as all counts of dead letters do. */
+function filterOf({ query }: PageAddress): DeadLetterFilter {
+  const { filter: text, errorKind, worker, replayed } = query;
+  return { ...Object.fromEntries(given({ text, errorKind, worker })), notReplayed: replayed !== 'true' };
+}
+
+const isNarrowed = ({ text, errorKind, worker }: DeadLetterFilter): boolean => Boolean(text || errorKind || worker);
+
+/** Asks for the list that an address shows. */
+export function lettersQuery(place: PageAddress): Query {
+  const { text, errorKind, worker, notReplayed } = filterOf(place);
+  return { filter: text, errorKind, worker, notReplayed: notReplayed ? 'true' : null, cursor: place.query['cursor'] };
+}
+
+interface Ticks {
+  /** By keyOf(). */
+  readonly ticked: ReadonlyMap<string, DeadLetterRow>;
+  readonly tick: (letters: readonly DeadLetterRow[], isTicked: boolean) => void;
+  readonly clear: () => void;
+}
+
 /**
- * The dead letters of one group, on their page and in its tab. The selection survives refreshes and other pages of the
- * list.
+ * Ticks survive refreshes and other pages of a list. They end with its filter, and again when the answer for the new
+ * filter comes: until then, the rows of the old one can still be ticked.
  */
-export function DeadLetterList(props: ListProps): JSX.Element {
-  const { answer, place, group, topic } = props;
-  const { rows, total, next } = answer;
-  const { cursor, filter, notReplayed } = place.query;
-  const isFiltered = filter !== undefined || notReplayed === 'true' || topic !== undefined;
-  const [selected, setSelected] = useState<ReadonlyMap<string, DeadLetterRow>>(new Map());
-  const select = (letters: readonly DeadLetterRow[], isSelected: boolean): void => {
-    const changed = new Map(selected);
+function useTicks({ answer, place }: ListProps): Ticks {
+  const list = JSON.stringify([filterOf(place), answer.filter]);
+  const [state, setState] = useState({ list, ticked: new Map<string, DeadLetterRow>() });
+  const clear = (): void => setState({ list, ticked: new Map() });
+  useEffect(() => setState((before) => (before.list === list ? before : { list, ticked: new Map() })), [list]);
+  const ticked = new Map(state.list === list ? state.ticked : []);
+
+  const tick = (letters: readonly DeadLetterRow[], isTicked: boolean): void => {
+    const changed = new Map(ticked);
     for (const letter of letters) {
-      if (isSelected) changed.set(keyOf(letter), letter);
+      if (isTicked) changed.set(keyOf(letter), letter);
       else changed.delete(keyOf(letter));
     }
-    setSelected(changed);
+    setState({ list, ticked: changed });
   };
+  return { ticked, tick, clear };
+}
+
+/** The dead letters of one group, on their page and in its tab. */
+export function DeadLetterList(props: ListProps): JSX.Element {
+  const { answer, place, group } = props;
+  const { rows, total, next } = answer;
+  const { ticked, tick, clear } = useTicks(props);
+  const filter = filterOf(place);
   return h(
     'div',
-    null,
-    total > 0 &&
+    { class: 'letters' },
+    (total > 0 || isNarrowed(filter)) &&
       h(
         'div',
         { class: 'narrowing' },
         h(Filter, { place, label: 'Filter by error, topic or key' }),
-        h(NotReplayedSwitch, { isOn: notReplayed === 'true' }),
-        h(Acts, { ...props, letters: [...selected.values()], onDone: () => setSelected(new Map()) }),
+        h(ChosenEntry, { place, name: 'errorKind' }),
+        h(ChosenEntry, { place, name: 'worker' }),
+        h(ReplayedSwitch, { isOn: !filter.notReplayed }),
+        h(Acts, { ...props, letters: [...ticked.values()], onDone: clear }),
       ),
     rows.length === 0
       ? h(NoRows, { answer })
@@ -137,11 +182,11 @@ export function DeadLetterList(props: ListProps): JSX.Element {
           columns: columnsFor(group),
           rows,
           keyOf,
-          selection: { has: (letter) => selected.has(keyOf(letter)), select, nameOf: ({ msgId }) => msgId },
+          selection: { has: (letter) => ticked.has(keyOf(letter)), select: tick, nameOf: ({ msgId }) => msgId },
         }),
-    rows.length === 0 && next === null && cursor === undefined
+    rows.length === 0 && next === null && place.query['cursor'] === undefined && ticked.size === 0
       ? null
-      : h(Footer, { answer, place, isFiltered, selectedCount: selected.size, onClear: () => setSelected(new Map()) }),
+      : h(Footer, { answer, place, selectedCount: ticked.size, onClear: clear }),
   );
 }
 
@@ -153,79 +198,84 @@ interface ActsProps extends ListProps {
 
 /** They act on the selection, or else on all pages of the list. */
 function Acts({ answer, place, refresh, notify, group, topic, letters, onDone }: ActsProps): JSX.Element {
-  const { filter: text = '', notReplayed } = place.query;
-  const filter: DeadLetterFilter = { text, notReplayed: notReplayed === 'true', ...(topic !== undefined && { topic }) };
-  const all = text !== '' || filter.notReplayed ? 'all that match' : 'all';
+  const filter = { ...filterOf(place), ...(topic !== undefined && { topic }) };
+  const all = isNarrowed(filter) ? 'all that match' : 'all';
   const which = letters.length > 0 ? formatCount(letters.length) : all;
-  const flags = `${shellWord(group)} --all${topic === undefined ? '' : ` --topic ${shellWord(topic)}`}`;
+  const selection = letters.length > 0 ? letters : filter;
   const onRemoved = (): void => {
     onDone();
     refresh();
   };
+
+  // The commands do not have the page's filters, so they name the letters of a narrowed list.
+  const places = (letters.length > 0 ? letters : answer.rows).map(
+    ({ brokerName, offset }) => `${brokerName}:${offset}`,
+  );
+  const wholeList = ['--all', ...(topic === undefined ? [] : ['--topic', shellWord(topic)])];
+  const words = [shellWord(group), ...(which === 'all' ? wholeList : places)].join(' ');
   return h(
     'div',
     { class: 'acts' },
     h(DownloadButton, {
       label: `Export ${all}`,
       path: 'export',
-      query: { group, topic, filter: text, notReplayed },
+      query: { group, topic, ...lettersQuery(place), cursor: null },
       fileName: `${group}.jsonl`,
     }),
     h(ActionButton, {
       label: `Replay ${which}…`,
       action: 'replay',
       answer,
-      command: `ledgermq dlq retry ${flags}`,
-      dialog: (onClose) =>
-        h(ReplayDialog, { group, letters: letters.length > 0 ? letters : filter, onClose, refresh, notify, onDone }),
+      command: `ledgermq dlq retry ${words}`,
+      dialog: (onClose) => h(ReplayDialog, { group, letters: selection, onClose, refresh, notify, onDone }),
     }),
     h(ActionButton, {
       label: `Remove ${which}…`,
       action: 'removeDead',
       isDanger: true,
       answer,
-      command: `ledgermq dlq remove ${flags}`,
-      dialog: (onClose) => h(RemoveDeadLettersDialog, { group, letters, filter, onClose, refresh: onRemoved, notify }),
+      command: `ledgermq dlq remove ${words}`,
+      dialog: (onClose) => h(RemoveDeadLettersDialog, { group, selection, onClose, refresh: onRemoved, notify }),
     }),
   );
 }
 
-function NotReplayedSwitch({ isOn }: { readonly isOn: boolean }): JSX.Element {
-  const onChange = (): void => changeQuery({ notReplayed: isOn ? null : 'true', cursor: null });
-  return h('label', { class: 'check' }, h('input', { type: 'checkbox', checked: isOn, onChange }), 'Not replayed yet');
+function ReplayedSwitch({ isOn }: { readonly isOn: boolean }): JSX.Element {
+  const onChange = (): void => changeQuery({ replayed: isOn ? null : 'true', cursor: null });
+  return h(
+    'label',
+    { class: 'check' },
+    h('input', { type: 'checkbox', checked: isOn, onChange }),
+    'Also replayed ones',
+  );
 }
 
 function NoRows({ answer }: Pick<ViewProps<'deadLetters'>, 'answer'>): JSX.Element {
-  const { total, searched, next } = answer;
-  return total > 0
-    ? h(Empty, {
-        title: next === null ? 'No dead letter matches the filter' : 'Nothing found yet',
-        text: `${formatNumberOf(searched, 'dead letter')} of ${formatCount(total)} searched.`,
-      })
-    : h(Empty, {
-        title: emptyTitle(answer, 'This group has no dead letters'),
-        text: 'Everything was processed, or is still being retried.',
-      });
+  const { filter, total, searched, next } = answer;
+  const text = `${formatNumberOf(searched, 'dead letter')} searched.`;
+  if (next !== null) return h(Empty, { title: 'Nothing found yet', text });
+  if (total > 0 && isNarrowed(filter))
+    return h(Empty, { title: emptyTitle(answer, 'No dead letter matches the filter'), text });
+  return h(Empty, {
+    title: emptyTitle(answer, 'There are no dead letters'),
+    text: searched > 0 ? 'Replayed ones are left out.' : 'Everything was processed, or is still being retried.',
+  });
 }
 
 interface FooterProps extends Pick<ViewProps<'deadLetters'>, 'answer' | 'place'> {
-  readonly isFiltered: boolean;
   readonly selectedCount: number;
   readonly onClear: () => void;
 }
 
-/** The counts below the list, and the links to its other pages. */
-function Footer({ answer, place, isFiltered, selectedCount, onClear }: FooterProps): JSX.Element {
-  const { rows, total, searched, next } = answer;
+/** The count below the list, and the links to its other pages. */
+function Footer({ answer: { rows, next }, place, selectedCount, onClear }: FooterProps): JSX.Element {
   const { cursor } = place.query;
   const { path } = place;
-  const counts = isFiltered
-    ? `${formatNumberOf(rows.length, 'match', 'matches')} among ${formatNumberOf(searched, 'dead letter')}`
-    : formatNumberOf(total, 'dead letter');
+  const where = next === null && cursor === undefined ? '' : ' on this page';
   return h(
     'div',
     { class: 'more' },
-    h('span', null, `${counts}, newest first`),
+    h('span', null, `${formatNumberOf(rows.length, 'dead letter')}${where}, newest first`),
     selectedCount === 0
       ? null
       : h('button', { type: 'button', class: 'small', onClick: onClear }, `Clear selection of ${selectedCount}`),

@@ -20,8 +20,6 @@ interface FailuresProps {
 /** The most frequent errors and workers of a list that is too long to read. A click narrows the list to one. */
 export function Failures({ group, jobs: { topic, state }, total, place }: FailuresProps): JSX.Element | null {
   const subject = `${topic} ${state}`;
-  // Dead letters have one filter for all their fields.
-  const isDead = state === 'deadLetter';
   // It is read again when the list has grown or shrunk by about a fifth.
   const size = Math.round(4 * Math.log2(total));
   const { answer, error } = useFeed(
@@ -42,14 +40,14 @@ export function Failures({ group, jobs: { topic, state }, total, place }: Failur
     { class: 'failures' },
     h(Ranking, {
       title: `Most frequent errors${among}`,
-      name: isDead ? 'filter' : 'error',
+      name: 'errorKind',
       rows: errors,
       searched,
       place,
     }),
     h(Ranking, {
       title: 'Workers of the last attempt',
-      name: isDead ? 'filter' : 'worker',
+      name: 'worker',
       rows: workers,
       searched,
       place,
@@ -60,7 +58,7 @@ export function Failures({ group, jobs: { topic, state }, total, place }: Failur
 interface RankingProps {
   readonly title: string;
   /** The setting of the address that narrows the list. */
-  readonly name: 'error' | 'worker' | 'filter';
+  readonly name: 'errorKind' | 'worker';
   readonly rows: readonly Frequent[];
   readonly searched: number;
   readonly place: PageAddress;
@@ -68,8 +66,8 @@ interface RankingProps {
 
 function Ranking({ title, name, rows, searched, place }: RankingProps): JSX.Element | null {
   if (rows.length === 0) return null;
-  const item = ({ text, count }: Frequent): JSX.Element => {
-    const isChosen = place.query[name] === text;
+  const item = ({ text, count, value }: Frequent): JSX.Element => {
+    const isChosen = place.query[name] === value;
     return h(
       'li',
       { key: text },
@@ -78,7 +76,8 @@ function Ranking({ title, name, rows, searched, place }: RankingProps): JSX.Elem
         {
           type: 'button',
           'aria-pressed': isChosen,
-          onClick: () => changeQuery({ [name]: isChosen ? null : text, cursor: null }),
+          // The entries do not count replayed letters.
+          onClick: () => changeQuery({ [name]: isChosen ? null : value, replayed: null, cursor: null }),
         },
         h('i', { style: { width: `${(100 * count) / searched}%` } }),
         h('strong', null, formatCount(count)),

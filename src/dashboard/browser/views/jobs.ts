@@ -4,16 +4,18 @@ import type { JobNarrowing } from '../../api/actions.ts';
 import type { GroupPage } from '../../api/groups.ts';
 import type { JobRow, JobsPage } from '../../api/jobs.ts';
 import { formatAtLeast, formatCount, shellWord } from '../../texts/format.ts';
-import { JobButtons, type JobList, RunAllButton } from '../actions/jobs.ts';
-import { RemoveAllButton } from '../actions/remove-jobs.ts';
+import { RemoveAllButton, RunAllButton } from '../actions/job-list.ts';
+import { JobButtons, type JobList } from '../actions/jobs.ts';
 import { addressOf, given, type PageAddress } from '../address.ts';
+import type { RequestError } from '../connection.ts';
 import { Failed } from '../dialog.ts';
 import { Empty, emptyTitle, Link, Name, Panel } from '../elements.ts';
 import { useFeed } from '../feed.ts';
 import { type Column, Filter, Table } from '../list.ts';
 import { changeQuery } from '../navigation.ts';
 import type { ViewProps } from '../view.ts';
-import { DeadLetterList } from './dead-letters.ts';
+import { ChosenEntry } from './chosen-entry.ts';
+import { DeadLetterList, lettersQuery } from './dead-letters.ts';
 import { jobColumns } from './job-columns.ts';
 import { Failures } from './job-failures.ts';
 
@@ -31,6 +33,7 @@ const TABS: Readonly<Record<State, { readonly title: string; readonly order: str
   deadLetter: { title: 'Dead letters', order: 'Newest first', none: 'There are no dead letters' },
   finished: { title: 'Finished', order: 'Last added first', none: 'The log has no finished job' },
 };
+const STATES = Object.keys(TABS) as State[];
 /**
  * The brokers don't know which messages the members of a stream have begun, and their retries are in a topic of the
  * group.
@@ -57,34 +60,40 @@ export function Jobs({ answer: page, place, refresh: refreshPage, notify }: View
   useEffect(() => {
     if (answer !== null && state === undefined) changeQuery({ topic, state: answer.state });
   }, [answer, state]);
+  // Until the answer for another tab comes, the earlier one gives only the counts.
+  const shown = STATES.find((each) => each === state) ?? answer?.state;
+  const isCurrent = shown === answer?.state;
   // A search ends at its limit of time, often before its first match.
   useEffect(() => {
-    if (answer?.rows.length === 0 && answer.next !== null && answer.state !== 'deadLetter')
+    if (isCurrent && answer?.rows.length === 0 && answer.next !== null && answer.state !== 'deadLetter')
       changeQuery({ cursor: answer.next });
   }, [answer]);
-  if (answer === null) return h('div', { class: 'pad secondary' }, error === null ? 'Loading …' : h(Failed, { error }));
+  if (answer === null) return h(Pending, { error });
+  const isStream = page.pop === null;
+  const tabs = h(Tabs, {
+    answer: { ...answer, state: shown ?? answer.state },
+    place,
+    finishedPerMin: page.queue?.finishedPerMin,
+    states: isStream ? STREAM_STATES : STATES,
+  });
+  if (!isCurrent) return h(Fragment, null, tabs, h(Pending, { error }));
+
   const refresh = (): void => {
     feed.refresh();
     refreshPage();
   };
   const list: JobList = { group, answer, refresh, notify };
   const count = countOf(answer);
-  const isStream = page.pop === null;
   const isEmpty = count === 0 && answer.rows.length === 0 && Object.keys(narrowing).length === 0;
   const isSummed = answer.isReadable && hasErrors(answer.state) && count >= SUMMED_FROM;
   return h(
     Fragment,
     null,
-    h(Tabs, {
-      answer,
-      place,
-      finishedPerMin: page.queue?.finishedPerMin,
-      states: page.pop === null ? STREAM_STATES : (Object.keys(TABS) as State[]),
-    }),
+    tabs,
     error === null ? null : h('div', { class: 'pad' }, h(Failed, { error })),
     isSummed ? h(Failures, { group, jobs: answer, total: count, place }) : null,
     answer.state === 'deadLetter' && answer.isReadable
-      ? h(DeadJobs, { list, place, topic: page.topics.length > 1 ? answer.topic : undefined })
+      ? h(DeadJobs, { list, place, topic: answer.topic })
       : [
           !isEmpty && h(Tools, { list, place, narrowing, isStream }),
           h(Rows, { list, place, isStream, brokerGroups: page.brokerGroups }),
@@ -92,21 +101,29 @@ export function Jobs({ answer: page, place, refresh: refreshPage, notify }: View
   );
 }
 
-/** The list of the page of dead letters. @param topic is named if the group has several */
-function DeadJobs({ list, place, topic }: ListProps & { readonly topic: string | undefined }): JSX.Element {
+function Pending({ error }: { readonly error: RequestError | null }): JSX.Element {
+  return h('div', { class: 'pad secondary' }, error === null ? 'Loading …' : h(Failed, { error }));
+}
+
+/** The list of the page of dead letters, for the topic whose letters the tab counts. */
+function DeadJobs({ list, place, topic }: ListProps & { readonly topic: string }): JSX.Element {
   const { group, notify } = list;
-  const { cursor, filter, notReplayed } = place.query;
-  const query = { group, topic, cursor, filter, notReplayed };
+  const query = { group, topic, ...lettersQuery(place) };
   const { answer, error, ...feed } = useFeed(
     { page: 'deadLetters', subject: `${group} ${topic}`, query, everyMs: REFRESH_MS },
     addressOf([], query),
   );
-  if (answer === null) return h('div', { class: 'pad secondary' }, error === null ? 'Loading …' : h(Failed, { error }));
+  if (answer === null) return h(Pending, { error });
   const refresh = (): void => {
     feed.refresh();
     list.refresh();
   };
-  return h(DeadLetterList, { key: topic, answer, place, refresh, notify, group, topic });
+  return h(
+    Fragment,
+    null,
+    error !== null && h(Pending, { error }),
+    h(DeadLetterList, { key: topic, answer, place, refresh, notify, group, topic }),
+  );
 }
 
 /** Chooses the topic of `Jobs`, if the group has several. */
@@ -153,8 +170,8 @@ function busiestTopic({ topics, queues }: GroupPage): string {
   return queues.rows.find(({ topic }) => topics.includes(topic))?.topic ?? topics[0] ?? '';
 }
 
-function narrowingOf({ query: { key, tag, orderingKey, error, worker } }: PageAddress): JobNarrowing {
-  return Object.fromEntries(given({ key, tag, orderingKey, error, worker }));
+function narrowingOf({ query: { key, tag, orderingKey, error, errorKind, worker } }: PageAddress): JobNarrowing {
+  return Object.fromEntries(given({ key, tag, orderingKey, error, errorKind, worker }));
 }
 
 const keyOf = ({ msgId, brokerName, offset }: JobRow): string => `${msgId} ${brokerName} ${offset}`;
@@ -182,8 +199,10 @@ function Tabs({
       state,
       cursor: null,
       error: null,
+      errorKind: null,
       worker: null,
       filter: null,
+      replayed: null,
     });
     const kind = count === 0 ? 'secondary' : COUNT_CLASSES[state];
     return h(
@@ -210,15 +229,15 @@ interface ToolsProps extends ListProps {
 }
 
 function Tools({ list, place, narrowing, isStream }: ToolsProps): JSX.Element | null {
-  const { state, isReadable, rows } = list.answer;
+  const { state, isReadable } = list.answer;
   const field = (name: keyof JobNarrowing, label: string): JSX.Element => h(Filter, { key: name, place, name, label });
   const fields = [
     field('key', 'Key'),
     field('tag', 'Tag'),
-    (narrowing.orderingKey !== undefined || rows.some(({ orderingKey }) => orderingKey !== null)) &&
-      field('orderingKey', 'Ordering key'),
+    field('orderingKey', 'Ordering key'),
     (hasErrors(state) || state === 'inProgress') && field('worker', 'Worker'),
     hasErrors(state) && field('error', 'Error contains'),
+    h(ChosenEntry, { key: 'errorKind', place, name: 'errorKind' }),
   ];
   const action = state === 'retrying' && h(RunAllButton, { ...list, narrowing });
   const removal =
@@ -226,6 +245,7 @@ function Tools({ list, place, narrowing, isStream }: ToolsProps): JSX.Element | 
     state !== 'finished' &&
     state !== 'deadLetter' &&
     !isStream &&
+    isReadable &&
     h(RemoveAllButton, { ...list, state, narrowing });
   return isReadable || state === 'retrying'
     ? h('div', { class: 'narrowing' }, isReadable && fields, h('div', { class: 'acts' }, action, removal))

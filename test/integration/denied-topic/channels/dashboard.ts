@@ -19,7 +19,7 @@ const job = (t: Target) => ({ ...both(t), msgId: t.id });
 const letters = (t: Target) => ({ ...group(t), letters: [{ brokerName: 'a', offset: 0, replays: 0 }] });
 const inState = (states: readonly string[], more = {}) =>
   states.map((state) => (t: Target) => ({ ...both(t), state, ...more }));
-const removals = inState(['waiting', 'retrying', 'delayed'], { narrowing: {} });
+const REMOVABLE = ['waiting', 'retrying', 'delayed'];
 
 const PAGES = {
   metrics: reads(nothing),
@@ -52,8 +52,8 @@ const ACTIONS = {
   previewReset: reads((t) => ({ ...both(t), to: 'first' })),
   previewReplay: reads(group, letters),
   previewRun: reads((t) => ({ ...both(t), narrowing: {} })),
-  previewRemove: reads(...removals),
-  previewRemoveDead: reads(group, letters),
+  previewRemove: reads(...inState(REMOVABLE, { narrowing: {} })),
+  previewRemoveDead: reads((t) => ({ ...group(t), filter: {} })),
   previewDeleteTopic: reads(topic),
 
   reset: changes((t) => ({ ...group(t), topic: t.group, queues: [{ brokerName: 'a', queueId: 0, from: 6, to: 9 }] })),
@@ -62,7 +62,7 @@ const ACTIONS = {
   runRetries: changes(both),
   removeJob: changes(job),
   endJob: changes(job),
-  removeJobs: changes(...removals),
+  removeJobs: changes(...inState(REMOVABLE, { jobs: [{ brokerName: 'a', place: [0, 1, 0, 0] }] })),
   removeDead: changes(letters),
   setGroupSettings: changes((t) => ({ ...group(t), settings: { maxAttempts: 1 } })),
   pauseGroup: changes(group),
