@@ -1,5 +1,6 @@
 import type { FailedGroup as SilentGroup } from '../client/admin/every-group.ts';
 import { ACTION_NAMES } from './actions/action-shapes.ts';
+import { RecentActions } from './actions/recent-actions.ts';
 import type { PageBase } from './api/common.ts';
 import type { Cluster } from './cluster.ts';
 import type { ClusterDiagnosis } from './diagnosis/diagnosis.ts';
@@ -28,6 +29,7 @@ export interface Sources {
   readonly lists: Lists;
   readonly backlogs: Backlogs;
   readonly problemAges: ProblemAges;
+  readonly recentActions: RecentActions;
   readonly viewer: Viewer;
 }
 
@@ -37,6 +39,7 @@ export function sourcesOf(cluster: Cluster, viewer = FULL): Sources {
     lists: new Lists(cluster),
     backlogs: new Backlogs(cluster),
     problemAges: new ProblemAges(),
+    recentActions: new RecentActions(),
     viewer,
   };
 }

@@ -1,18 +1,13 @@
 import { ACTION_SHAPES } from '../actions/action-shapes.ts';
-import {
-  cancelDelayed,
-  createTopic,
-  deleteTopic,
-  previewDeleteTopic,
-  sendMessage,
-  transferLeadership,
-} from '../actions/cluster.ts';
+import { cancelDelayed, transferLeadership } from '../actions/cluster.ts';
 import { previewReplay, replay } from '../actions/dead-letters.ts';
 import { limitGroup, pauseGroup, resumeGroup, setFairness, setGroupSettings } from '../actions/group-controls.ts';
 import { endJob, previewRemove, previewRun, removeJob, removeJobs, runJob, runRetries } from '../actions/jobs.ts';
-import { previewReset, reset } from '../actions/offsets.ts';
+import { reset, skipMessage } from '../actions/offsets.ts';
 import { previewRemoveDead, removeDead } from '../actions/remove-dead-letters.ts';
+import { previewReset, previewRestore } from '../actions/reset-preview.ts';
 import { changeSchedule } from '../actions/schedules.ts';
+import { addQueues, createTopic, deleteTopic, previewDeleteTopic, sendMessage } from '../actions/topics.ts';
 import type { ActionName, Actions } from '../api/actions.ts';
 import type { PageName, Pages } from '../api/pages.ts';
 import { badRequest, Refusal, withoutMessages } from '../refusal.ts';
@@ -56,7 +51,9 @@ const ACTIONS: {
   readonly [A in ActionName]: (sources: Sources, request: Actions[A]['request']) => Promise<Actions[A]['answer']>;
 } = {
   previewReset,
+  previewRestore,
   reset,
+  skipMessage,
   previewReplay,
   replay,
   previewRun,
@@ -77,6 +74,7 @@ const ACTIONS: {
   cancelDelayed,
   transferLeadership,
   createTopic,
+  addQueues,
   sendMessage,
   previewDeleteTopic,
   deleteTopic,
@@ -112,14 +110,15 @@ function showsMessages(name: PageName, query: Query): boolean {
  */
 export async function answerAction(sources: Sources, given: unknown): Promise<Actions[ActionName]['answer']> {
   const body = typeof given === 'object' && given !== null ? given : {};
-  const { act, ...fields } = body as Readonly<Record<string, unknown>>;
+  const { act, requestId, ...fields } = body as Readonly<Record<string, unknown>>;
 
   if (sources.viewer.isReadOnly) throw new Refusal(403, 'READ_ONLY', 'Without a login, this port changes nothing.');
   if (typeof act !== 'string' || !Object.hasOwn(ACTIONS, act)) {
     throw badRequest(`act: use one of ${Object.keys(ACTIONS).join(', ')}`);
   }
 
-  return runAction(sources, act as ActionName, fields);
+  const run = () => runAction(sources, act as ActionName, fields);
+  return requestId === undefined ? run() : sources.recentActions.once(body, run);
 }
 
 function runAction<A extends ActionName>(sources: Sources, act: A, fields: object): Promise<Actions[A]['answer']> {

@@ -91,15 +91,22 @@ export interface QueueMove {
 }
 
 export interface QueueMovePreview extends QueueMove {
-  /** Number of messages that the group gets again, or never gets; null if it had never committed. */
+  /** Number of messages that the group gets again, or never gets; null if it did not read the topic. */
   readonly repeats: number | null;
   readonly skips: number | null;
 }
+
+/** With the `repeats` of its preview, if it had one. At 0, the queue never moves back. */
+export type PlannedMove = QueueMove & Partial<Pick<QueueMovePreview, 'repeats'>>;
 
 export interface ResetPreview {
   readonly queues: readonly QueueMovePreview[];
   readonly repeats: number;
   readonly skips: number;
+  /** The group's filter; null = none is known. Unless it `isCounted`, the numbers include what does not match. */
+  readonly filter: { readonly text: string; readonly isCounted: boolean } | null;
+  /** Failed messages of a stream that come again wherever its offsets are; null = they could not be counted. */
+  readonly retrying: number | null;
   readonly members: number;
   /** Queues of these broker groups are not in the plan. */
   readonly failed: readonly FailedGroup[];
@@ -109,8 +116,8 @@ export interface ResetResult {
   /** Number of queues that are at their new offset now, also if they were there before. */
   readonly moved: number;
   /**
-   * Undoes the reset: send it as `queues` of another `reset`. Queues without an earlier offset are not in it. Those of
-   * a broker group in `failed` are in it if they may have moved.
+   * Undoes the reset: send it as `queues` of `previewRestore`. A queue without an earlier offset returns to its first
+   * message. Those of a broker group in `failed` are in it if they may have moved.
    */
   readonly restore: readonly QueueMove[];
   /**
@@ -171,8 +178,14 @@ export interface ReplayResult {
 export interface DeletePreview {
   /** Number of stored messages. */
   readonly messages: number;
+  /** These two are not among `messages`. */
+  readonly delayed: number;
+  readonly inTransactions: number;
+  readonly schedules: number;
   /** Consumer groups that read the topic; null = not known yet. */
   readonly groups: readonly TopicGroupRow[] | null;
+  /** Changes when the topic gets a message or a schedule. */
+  readonly stamp: string;
 }
 
 /** Each action: its request without `act`, and its answer. Names with `preview` change nothing. */
@@ -188,11 +201,15 @@ export interface Actions {
     };
     readonly answer: ResetPreview;
   };
+  /** What the `restore` of a reset would repeat or skip by now. */
+  readonly previewRestore: { readonly request: Actions['reset']['request']; readonly answer: ResetPreview };
   /** Moves each queue to the offset in the preview. Messages stored later are not skipped. */
   readonly reset: {
-    readonly request: { readonly group: string; readonly topic: string; readonly queues: readonly QueueMove[] };
+    readonly request: { readonly group: string; readonly topic: string; readonly queues: readonly PlannedMove[] };
     readonly answer: ResetResult;
   };
+  /** Refused with CHANGED unless this is the group's next message in its queue. */
+  readonly skipMessage: { readonly request: MessagePlace & { readonly group: string }; readonly answer: ResetResult };
   readonly previewReplay: {
     readonly request: {
       readonly group: string;
@@ -287,7 +304,13 @@ export interface Actions {
   };
   /** `run` stores one extra message. */
   readonly changeSchedule: {
-    readonly request: { readonly topic: string; readonly name: string; readonly change: 'pause' | 'resume' | 'run' };
+    readonly request: {
+      readonly topic: string;
+      readonly name: string;
+      readonly change: 'pause' | 'resume' | 'run' | 'remove';
+      /** As shown to the user. Refused with CHANGED if the schedule has other times now. */
+      readonly times?: string;
+    };
     readonly answer: Done;
   };
   readonly cancelDelayed: {
@@ -310,6 +333,8 @@ export interface Actions {
     };
     readonly answer: Done;
   };
+  /** `queues` is the new number in each broker group. Safe to repeat. */
+  readonly addQueues: { readonly request: { readonly topic: string; readonly queues: number }; readonly answer: Done };
   readonly sendMessage: {
     readonly request: {
       readonly topic: string;
@@ -320,6 +345,7 @@ export interface Actions {
     };
     readonly answer: Done & { readonly msgId: string };
   };
+  /** Refused with NOT_COUNTED while a broker group of the topic does not answer. */
   readonly previewDeleteTopic: { readonly request: { readonly topic: string }; readonly answer: DeletePreview };
   readonly deleteTopic: {
     readonly request: {
@@ -331,12 +357,17 @@ export interface Actions {
        * now.
        */
       readonly readers: readonly string[];
+      /** Of the preview. Refused with CHANGED if the topic has another one now. */
+      readonly stamp: string;
     };
     readonly answer: Done;
   };
 }
 export type ActionName = keyof Actions;
-export type ActionRequest = { readonly [A in ActionName]: { readonly act: A } & Actions[A]['request'] }[ActionName];
+/** A request that is repeated with the same `requestId` acts once, and gets the first answer. */
+export type ActionRequest = {
+  readonly [A in ActionName]: { readonly act: A; readonly requestId?: string } & Actions[A]['request'];
+}[ActionName];
 
 export interface Done {
   /** What was done, in a sentence. */

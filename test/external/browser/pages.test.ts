@@ -44,6 +44,7 @@ const DIALOGS = [
   ['groups/billing?state=retrying', 'Remove…', 'no way back'],
   ['topics', 'Create topic…', 'ordering key'],
   ['groups/billing', 'Skip this message…', 'offset 812'],
+  ['topics/orders', 'Add queues…', 'cannot be removed'],
   ['topics/orders', 'Delete topic…', 'will be lost'],
   ['dead-letters/billing', 'Replay all…', 'The dead letters stay'],
   ['dead-letters/billing/a/101', 'Edit and replay…', 'Keys, one in a line'],

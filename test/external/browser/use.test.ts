@@ -95,7 +95,13 @@ test('a schedule is paused and run from its row', async () => {
     await dialog.waitFor({ state: 'detached' });
   }
   expect(host.actions).toEqual(
-    ['pause', 'run'].map((change) => ({ act: 'changeSchedule', topic: 'orders', name: 'nightly', change })),
+    ['pause', 'run'].map((change) => ({
+      act: 'changeSchedule',
+      topic: 'orders',
+      name: 'nightly',
+      change,
+      times: '0 5 * * * (Europe/Berlin)',
+    })),
   );
 });
 
@@ -314,8 +320,6 @@ describe('actions', () => {
     await page.getByRole('button', { name: 'Skip all messages…' }).click();
     await page.getByRole('button', { name: 'Skip 12,400 messages' }).click();
     await expect.poll(() => page.evaluate('document.activeElement.className')).toBe('strip good');
-    const queues = [{ brokerName: 'a', queueId: 3, from: 13_100, to: 13_200, repeats: 0, skips: 100 }];
-    host.actionAnswers.previewReset = { ...ACTION_ANSWERS.previewReset, queues };
     await page.keyboard.press('Tab');
     await page.keyboard.press('Enter');
     await page.getByText('will get 12,288 messages again').waitFor();
@@ -323,22 +327,9 @@ describe('actions', () => {
     await page.getByText('2 queues restored').waitFor();
     expect(host.actions).toEqual([
       { act: 'previewReset', group: 'billing', topic: 'orders', to: 'last' },
-      {
-        act: 'reset',
-        group: 'billing',
-        topic: 'orders',
-        queues: [
-          { brokerName: 'a', queueId: 3, from: 812, to: 13_022 },
-          { brokerName: 'a', queueId: 1, from: 12_830, to: 13_020 },
-        ],
-      },
-      { act: 'previewReset', group: 'billing', topic: 'orders', to: 'last' },
-      {
-        act: 'reset',
-        group: 'billing',
-        topic: 'orders',
-        queues: [{ brokerName: 'a', queueId: 3, from: 13_100, to: 812 }],
-      },
+      { act: 'reset', group: 'billing', topic: 'orders', queues: ACTION_ANSWERS.previewReset.queues },
+      { act: 'previewRestore', group: 'billing', topic: 'orders', queues: ACTION_ANSWERS.reset.restore },
+      { act: 'reset', group: 'billing', topic: 'orders', queues: ACTION_ANSWERS.previewRestore.queues },
     ]);
   });
 
@@ -350,7 +341,14 @@ describe('actions', () => {
     await page.getByRole('button', { name: 'Skip this message…' }).click();
     await page.getByRole('button', { name: 'Skip 1 message' }).click();
     await page.getByRole('button', { name: 'Restore the previous offsets' }).waitFor();
-    expect(host.actions.at(-1)).toEqual({ act: 'reset', group: 'audit', topic: 'orders', queues: [move] });
+    expect(host.actions.at(-1)).toEqual({
+      act: 'skipMessage',
+      group: 'audit',
+      topic: 'orders',
+      brokerName: 'a',
+      queueId: 3,
+      offset: 812,
+    });
   });
 
   test('before a message is skipped for a group without members, the dialog warns of what pop consumers would get again', async () => {
@@ -470,7 +468,13 @@ describe('actions', () => {
     await dialog.getByRole('button', { name: 'Delete topic' }).click();
     await page.waitForURL(/#\/topics$/);
     await page.getByRole('status').getByText('Deleted orders.').waitFor();
-    expect(host.actions.at(-1)).toEqual({ act: 'deleteTopic', topic: 'orders', typed: 'orders', readers: ['billing'] });
+    expect(host.actions.at(-1)).toEqual({
+      act: 'deleteTopic',
+      topic: 'orders',
+      typed: 'orders',
+      readers: ['billing'],
+      stamp: 'counted',
+    });
   });
 
   test('a cancelled message is gone: its topic is shown instead', async () => {

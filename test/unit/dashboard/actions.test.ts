@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from 'vitest';
 import { answerAction } from '../../../src/dashboard/answers/dispatch.ts';
-import type { ReplayResult, ResetPreview, ResetResult } from '../../../src/dashboard/api/actions.ts';
+import type { DeletePreview, ReplayResult, ResetPreview, ResetResult } from '../../../src/dashboard/api/actions.ts';
 import { type Sources, sourcesOf } from '../../../src/dashboard/sources.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import { Op } from '../../../src/protocol/operations.ts';
@@ -178,7 +178,11 @@ describe('dead letters', () => {
 });
 
 describe('topics', () => {
-  const remove = (fields: object) => act({ act: 'deleteTopic', topic: 'orders', readers: [], ...fields });
+  let stamp: string;
+  beforeEach(async () => {
+    ({ stamp } = await act<DeletePreview>({ act: 'previewDeleteTopic', topic: 'orders' }));
+  });
+  const remove = (fields: object) => act({ act: 'deleteTopic', topic: 'orders', readers: [], stamp, ...fields });
 
   test('are created, and deleted when their name was typed', async () => {
     expect(await act({ act: 'createTopic', topic: 'fresh', queues: 3 })).toEqual({

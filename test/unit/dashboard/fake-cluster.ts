@@ -67,6 +67,11 @@ export class FakeCluster {
           assertApplied(outcome);
           return [{ ...outcome.record }];
         },
+        updateTopic: async (topic: string, { queues }) => {
+          const outcome = await topics.update(topic, { queues });
+          assertApplied(outcome);
+          return [{ ...outcome.record }];
+        },
         deleteTopic: async (topic: string) => {
           this.done.push(`delete ${topic}`);
           for (const outcome of await topics.delete(topic)) assertApplied(outcome);

@@ -28,11 +28,17 @@ interface EffectProps {
   readonly isSkip?: boolean;
 }
 
+/** A count that is only an upper bound says so. */
+export function amountOf(plan: ResetPreview, field: 'repeats' | 'skips', noun: string): string {
+  const isBound = plan.filter?.isCounted === false && plan[field] > 0;
+  return `${isBound ? 'up to ' : ''}${formatNumberOf(plan[field], noun)}`;
+}
+
 /** The label of the button that moves a job queue. */
-export function jobVerbOf({ repeats, skips }: ResetPreview): string {
+export function jobVerbOf(plan: ResetPreview): string {
   const parts = [
-    skips > 0 && `skip ${formatNumberOf(skips, 'job')}`,
-    repeats > 0 && `run ${formatNumberOf(repeats, 'job')} again`,
+    plan.skips > 0 && `skip ${amountOf(plan, 'skips', 'job')}`,
+    plan.repeats > 0 && `run ${amountOf(plan, 'repeats', 'job')} again`,
   ];
   const text = parts.filter((part) => part !== false).join(' and ') || 'continue there';
   return text.charAt(0).toUpperCase() + text.slice(1);
@@ -44,19 +50,38 @@ function othersText({ members }: ResetPreview, hasJobs: boolean, isSkip: boolean
   return `Its ${members === 1 ? 'member continues' : `${formatCount(members)} members continue`} at the new place.`;
 }
 
+function filterText({ filter, members }: ResetPreview, hasJobs: boolean): string | null {
+  // The brokers learn a filter from the consumers that use it.
+  if (filter === null)
+    return members > 0 || hasJobs ? null : 'If its consumers have a filter, fewer messages may match.';
+
+  const noun = hasJobs ? 'job' : 'message';
+  return filter.isCounted
+    ? `These numbers count only the ${noun}s that match its filter: ${filter.text}.`
+    : `These numbers include the ${noun}s that do not match its filter: ${filter.text}.`;
+}
+
+function retriesText({ retrying }: ResetPreview): string | null {
+  if (retrying === 0) return null;
+  if (retrying === null) return 'Its retries could not be counted. They stay, so the group still gets them.';
+  return `Its retries stay, so the group still gets ${formatNumberOf(retrying, 'failed message')} again.`;
+}
+
 /** What a move of offsets makes a group repeat or skip, in all and for each queue. */
 export function Effect({ group, plan, hasJobs, isSkip = false }: EffectProps): JSX.Element {
   const { queues, repeats, skips, failed } = plan;
   const noun = hasJobs ? 'job' : 'message';
   const parts = [
-    skips > 0 ? `will never get ${formatNumberOf(skips, noun)}` : '',
-    repeats > 0 ? `will get ${formatNumberOf(repeats, noun)} again` : '',
+    skips > 0 ? `will never get ${amountOf(plan, 'skips', noun)}` : '',
+    repeats > 0 ? `will get ${amountOf(plan, 'repeats', noun)} again` : '',
   ].filter((part) => part !== '');
   const effect = parts.length === 0 ? `will neither skip nor repeat a ${noun}` : parts.join(' and ');
+  const notes = [filterText(plan, hasJobs), retriesText(plan)].filter((text) => text !== null);
   return h(
     'div',
     { class: 'stack' },
     h('p', null, h('strong', null, h(Name, { text: group }), ` ${effect}.`), ` ${othersText(plan, hasJobs, isSkip)}`),
+    notes.map((text) => h('p', { key: text }, h(Name, { text }))),
     failed.length === 0 ? null : h('p', { class: 'warning' }, `Some queues are left out. ${missedText(failed)}`),
     hasJobs ? null : h(Table<QueueMovePreview>, { caption: 'Queues', columns: COLUMNS, rows: queues, keyOf }),
   );

@@ -8,7 +8,7 @@ import { Name } from '../elements.ts';
 import { useTimeFormat } from '../settings.ts';
 import { readTime } from '../time-field.ts';
 import type { Notice } from '../view.ts';
-import { Effect, jobVerbOf, keyOf } from './reset-effect.ts';
+import { amountOf, Effect, jobVerbOf, keyOf } from './reset-effect.ts';
 import { resetNotice } from './restore.ts';
 
 type Request = Actions['previewReset']['request'];
@@ -68,10 +68,7 @@ export function ResetDialog({ page, shown, isSkip, onClose, refresh, notify }: R
   const plan = request === null ? null : preview.answer;
   const confirm = (): void => {
     if (plan === null) return;
-    // A move to the same place would repeat the jobs that have been finished since the preview.
-    const moves = plan.queues.filter(({ from, to: place, repeats }) => !hasJobs || from !== place || repeats !== 0);
-    const queues = moves.map(({ brokerName, queueId, from, to: place }) => ({ brokerName, queueId, from, to: place }));
-    run('reset', { group, topic, queues }, (result) => {
+    run('reset', { group, topic, queues: plan.queues }, (result) => {
       notify(resetNotice({ group, topic, hasJobs, notify, refresh }, result));
       refresh();
       onClose();
@@ -126,7 +123,7 @@ function ConfirmButton({ plan, hasJobs, isSkip, isRunning, onClick }: ConfirmPro
 }
 
 function verbOf(plan: ResetPreview | null, hasJobs: boolean, isSkip: boolean): string {
-  if (isSkip) return plan === null ? 'Skip' : `Skip ${formatNumberOf(plan.skips, hasJobs ? 'job' : 'message')}`;
+  if (isSkip) return plan === null ? 'Skip' : `Skip ${amountOf(plan, 'skips', hasJobs ? 'job' : 'message')}`;
   if (hasJobs) return plan === null ? 'Rewind' : jobVerbOf(plan);
   return plan === null ? 'Reset' : `Reset ${formatNumberOf(plan.queues.length, 'queue')}`;
 }

@@ -1,5 +1,5 @@
 import { h, type JSX } from 'preact';
-import type { QueueMove, QueueMovePreview, ResetPreview, ResetResult } from '../../api/actions.ts';
+import type { QueueMove, ResetPreview, ResetResult } from '../../api/actions.ts';
 import { formatNumberOf } from '../../texts/format.ts';
 import { missedText } from '../../texts/missed-texts.ts';
 import { Dialog, Failed, useAction, usePreview } from '../dialog.ts';
@@ -58,12 +58,11 @@ interface RestoreProps {
 /** The group may have gone on since the reset, so restoring has a preview of its own. */
 function RestoreDialog({ place, queues, onClose, onDone }: RestoreProps): JSX.Element {
   const { group, topic, hasJobs = false, notify, refresh } = place;
-  const preview = usePreview('previewReset', { group, topic, to: 'last' });
-  const plan = preview.answer === null ? null : planOf(queues, preview.answer);
+  const preview = usePreview('previewRestore', { group, topic, queues });
+  const plan = preview.answer;
   const { isRunning, error, run } = useAction();
   const restore = (): void => {
-    const moves = (plan?.queues ?? []).map(({ brokerName, queueId, from, to }) => ({ brokerName, queueId, from, to }));
-    run('reset', { group, topic, queues: moves }, (result) => {
+    run('reset', { group, topic, queues: plan?.queues ?? [] }, (result) => {
       const failed = [...(plan?.failed ?? []), ...result.failed];
       // Nothing else knows the previous offsets, so those that were not restored are offered again.
       const kept = new Set(result.kept.map(keyOf));
@@ -105,18 +104,4 @@ function RestoreDialog({ place, queues, onClose, onDone }: RestoreProps): JSX.El
 function verbOf(plan: ResetPreview | null, hasJobs: boolean): string {
   if (plan === null) return 'Restore';
   return hasJobs ? jobVerbOf(plan) : `Restore ${formatNumberOf(plan.queues.length, 'queue')}`;
-}
-
-/** @param now any preview for the whole topic: it has the committed offsets */
-function planOf(wanted: readonly QueueMove[], now: ResetPreview): ResetPreview {
-  const committed = new Map(now.queues.map((queue) => [keyOf(queue), queue.from]));
-  const queues = wanted.flatMap((queue): QueueMovePreview[] => {
-    const from = committed.get(keyOf(queue));
-    if (from === undefined) return [];
-    if (from === null) return [{ ...queue, from, repeats: null, skips: null }];
-    return [{ ...queue, from, repeats: Math.max(0, from - queue.to), skips: Math.max(0, queue.to - from) }];
-  });
-  const sum = (field: 'repeats' | 'skips'): number => queues.reduce((total, queue) => total + (queue[field] ?? 0), 0);
-  const failed = now.failed.filter((group) => wanted.some(({ brokerName }) => brokerName === group.brokerName));
-  return { queues, repeats: sum('repeats'), skips: sum('skips'), members: now.members, failed };
 }

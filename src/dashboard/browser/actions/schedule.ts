@@ -13,6 +13,10 @@ const WORDS = {
     'Run',
     'It stores one extra message now, which every consumer group of the topic gets. Its times stay as they are.',
   ],
+  remove: [
+    'Delete',
+    'It stores no further message, and cannot be restored. Messages that are stored already are still delivered.',
+  ],
 } as const;
 
 interface ScheduleProps extends Omit<ViewProps<'schedules'>, 'place'> {
@@ -28,6 +32,7 @@ export function ScheduleButton(props: ScheduleProps): JSX.Element {
     answer,
     command: `ledgermq schedule ${change} ${shellWord(schedule.name)} --topic ${shellWord(schedule.topic)}`,
     dialog: (onClose) => h(ScheduleDialog, { ...props, onClose }),
+    isDanger: change === 'remove',
     isSmall: true,
     isDisabled: schedule.state === 'moving',
   });
@@ -41,10 +46,10 @@ function ScheduleDialog({
   notify,
 }: ScheduleProps & { readonly onClose: () => void }): JSX.Element {
   const { isRunning, error, run } = useAction();
-  const { topic, name } = schedule;
+  const { topic, name, times } = schedule;
   const [verb, effect] = WORDS[change];
   const confirm = (): void =>
-    run('changeSchedule', { topic, name, change }, ({ message }) => {
+    run('changeSchedule', { topic, name, change, times }, ({ message }) => {
       notify({ text: message, severity: 'good' });
       refresh();
       onClose();
@@ -56,10 +61,11 @@ function ScheduleDialog({
       onClose,
       buttons: h(
         'button',
-        { type: 'button', class: 'main', disabled: isRunning, onClick: confirm },
+        { type: 'button', class: change === 'remove' ? 'danger' : 'main', disabled: isRunning, onClick: confirm },
         `${verb} schedule`,
       ),
     },
+    h('p', null, 'Its times: ', h('span', { class: 'mono' }, h(Name, { text: times }))),
     h('p', null, effect),
     h(Failed, { error }),
   );

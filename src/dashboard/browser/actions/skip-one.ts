@@ -28,7 +28,7 @@ export function SkipOneButton({ answer, isSmall, ...props }: SkipOneButtonProps)
   return h(ActionButton, {
     label: 'Skip this message…',
     isDanger: true,
-    action: 'reset',
+    action: 'skipMessage',
     answer,
     isSmall,
     command: `ledgermq group reset-offset ${shellWord(props.group)} ${queue} --offset ${offset + 1} --dry-run`,
@@ -47,19 +47,14 @@ function SkipOneDialog({ group, message, onClose, refresh, notify }: SkipOneProp
   });
   const { isRunning, error, run } = useAction();
   const move = preview.answer?.queues[0];
-  // Without a commit, the group is at the first stored message, and the preview has no counts.
-  const isNext = move !== undefined && (move.from === null || move.skips === 1);
+  const isNext = move?.to === offset + 1 && (move.from === null || move.from <= offset) && (move.skips ?? 0) <= 1;
   const skip = (): void =>
-    run(
-      'reset',
-      { group, topic, queues: [{ brokerName, queueId, from: move?.from ?? null, to: offset + 1 }] },
-      (result) => {
-        const done = `${formatNumberOf(result.moved, 'message')} skipped at offset ${formatCount(offset)} of ${brokerName}/${queueId}`;
-        notify(resetNotice({ group, topic, notify, refresh }, result, done));
-        refresh();
-        onClose();
-      },
-    );
+    run('skipMessage', { group, topic, brokerName, queueId, offset }, (result) => {
+      const done = `${formatNumberOf(result.moved, 'message')} skipped at offset ${formatCount(offset)} of ${brokerName}/${queueId}`;
+      notify(resetNotice({ group, topic, notify, refresh }, result, done));
+      refresh();
+      onClose();
+    });
   const place = h(Name, { text: `${topic} ${brokerName}/${queueId}` });
   return h(
     Dialog,
@@ -68,7 +63,7 @@ function SkipOneDialog({ group, message, onClose, refresh, notify }: SkipOneProp
       onClose,
       buttons: h(
         'button',
-        { type: 'button', class: 'danger', disabled: !isNext || isRunning, onClick: skip },
+        { type: 'button', class: 'danger', disabled: !isNext || isRunning || error?.code === 'CHANGED', onClick: skip },
         'Skip 1 message',
       ),
     },
@@ -79,7 +74,7 @@ function SkipOneDialog({ group, message, onClose, refresh, notify }: SkipOneProp
         'strong',
         null,
         h(Name, { text: group }),
-        ` will never process the message at offset ${formatCount(offset)} of `,
+        ` will not try again to process the message at offset ${formatCount(offset)} of `,
         place,
         '.',
       ),
@@ -87,7 +82,7 @@ function SkipOneDialog({ group, message, onClose, refresh, notify }: SkipOneProp
     h(
       'p',
       null,
-      'The group continues with the next one. The message stays in its topic, and does not become a dead letter. Other groups still get it.',
+      'The group continues with the next one. An attempt that is running now may still succeed. The message stays in its topic, and does not become a dead letter. Other groups still get it.',
     ),
     preview.answer?.members === 0 ? h('p', { class: 'warning' }, POP_WARNING) : null,
     preview.answer === null || isNext

@@ -1,6 +1,6 @@
 import { h, type JSX } from 'preact';
-import { useState } from 'preact/hooks';
-import type { TopicGroupRow } from '../../api/actions.ts';
+import { useEffect, useState } from 'preact/hooks';
+import type { DeletePreview, TopicGroupRow } from '../../api/actions.ts';
 import { formatNumberOf } from '../../texts/format.ts';
 import { Dialog, Failed, useAction, usePreview } from '../dialog.ts';
 import { Name } from '../elements.ts';
@@ -23,8 +23,7 @@ export function CreateTopicDialog({ onClose, refresh, notify }: CreateProps): JS
   const { isRunning, error, run } = useAction();
   // A priority is a queue, and overtakes earlier messages. So priorities replace the other two choices.
   const hasPriorities = priorities.trim() !== '';
-  const typed = (hasPriorities ? priorities : queues).trim();
-  const count = /^\d{1,5}$/.test(typed) ? Number(typed) : 0;
+  const count = countIn(hasPriorities ? priorities : queues);
   const definition = hasPriorities ? { priorities: count } : { queues: count, messageType };
   const create = (): void =>
     run('createTopic', { topic: topic.trim(), ...definition }, ({ message }) => {
@@ -84,6 +83,64 @@ export function CreateTopicDialog({ onClose, refresh, notify }: CreateProps): JS
   );
 }
 
+interface AddQueuesProps extends CreateProps {
+  readonly topic: string;
+  /** In all its broker groups. */
+  readonly queues: number;
+  readonly brokerGroups: number;
+}
+
+/** Asks for the new number, and not for how many to add: so two people who do the same add them once. */
+export function AddQueuesDialog({
+  topic,
+  queues,
+  brokerGroups,
+  onClose,
+  refresh,
+  notify,
+}: AddQueuesProps): JSX.Element {
+  const [typed, setTyped] = useState('');
+  const { isRunning, error, run } = useAction();
+  const count = countIn(typed);
+  const added = count * brokerGroups - queues;
+  const add = (): void =>
+    run('addQueues', { topic, queues: count }, ({ message }) => {
+      notify({ text: message, severity: 'good' });
+      refresh();
+      onClose();
+    });
+
+  return h(
+    Dialog,
+    {
+      title: ['Add queues to ', h(Name, { text: topic })],
+      onClose,
+      buttons: h(
+        'button',
+        { type: 'button', class: 'main', disabled: added <= 0 || isRunning, onClick: add },
+        added > 0 ? `Add ${formatNumberOf(added, 'queue')}` : 'Add queues',
+      ),
+    },
+    h(
+      'p',
+      null,
+      h(
+        'strong',
+        null,
+        `It has ${formatNumberOf(queues, 'queue')} in ${formatNumberOf(brokerGroups, 'broker group')}.`,
+      ),
+      ' Queues cannot be removed again. Each ordering key keeps its order, so its sends may wait for a moment.',
+    ),
+    h(
+      'label',
+      { class: 'field' },
+      'New number of queues in each broker group',
+      h('input', { value: typed, inputMode: 'numeric', onInput: (event: Event) => setTyped(textIn(event)) }),
+    ),
+    h(Failed, { error }),
+  );
+}
+
 interface DeleteProps {
   readonly topic: string;
   readonly onClose: () => void;
@@ -95,21 +152,33 @@ function readersText(groups: readonly TopicGroupRow[] | null): string {
   return groups.length === 0 ? 'No consumer group reads the topic.' : 'These consumer groups read the topic:';
 }
 
+function lossText({ messages, delayed, inTransactions, schedules }: DeletePreview): string {
+  const parts = [
+    formatNumberOf(messages, 'message'),
+    ...(delayed === 0 ? [] : [formatNumberOf(delayed, 'delayed message')]),
+    ...(inTransactions === 0 ? [] : [formatNumberOf(inTransactions, 'open transaction')]),
+    ...(schedules === 0 ? [] : [formatNumberOf(schedules, 'schedule')]),
+  ];
+  return `${new Intl.ListFormat('en-GB').format(parts)} will be lost.`;
+}
+
 /** The name must be typed, because a deleted topic cannot be restored. */
 export function DeleteTopicDialog({ topic, onClose, notify }: DeleteProps): JSX.Element {
   const [typed, setTyped] = useState('');
-  const { answer: plan, error } = usePreview('previewDeleteTopic', { topic });
+  const { answer: plan, error, retry } = usePreview('previewDeleteTopic', { topic });
   const { isRunning, error: refusal, run } = useAction();
-  const remove = (): void =>
-    run(
-      'deleteTopic',
-      { topic, typed, readers: (plan?.groups ?? []).filter(({ members }) => members > 0).map(({ group }) => group) },
-      ({ message }) => {
-        notify({ text: message, severity: 'good', isForNextPage: true });
-        onClose();
-        goTo(['topics']);
-      },
-    );
+  useEffect(() => {
+    if (refusal?.code === 'CHANGED') retry();
+  }, [refusal]);
+  const remove = (): void => {
+    if (plan === null) return;
+    const readers = (plan.groups ?? []).filter(({ members }) => members > 0).map(({ group }) => group);
+    run('deleteTopic', { topic, typed, readers, stamp: plan.stamp }, ({ message }) => {
+      notify({ text: message, severity: 'good', isForNextPage: true });
+      onClose();
+      goTo(['topics']);
+    });
+  };
   const pending = error === null ? h('p', { class: 'secondary' }, 'Counting messages …') : null;
 
   return h(
@@ -125,13 +194,7 @@ export function DeleteTopicDialog({ topic, onClose, notify }: DeleteProps): JSX.
     },
     plan === null
       ? pending
-      : h(
-          'p',
-          null,
-          h('strong', null, `${formatNumberOf(plan.messages, 'message')} will be lost.`),
-          ' There is no way back. ',
-          readersText(plan.groups),
-        ),
+      : h('p', null, h('strong', null, lossText(plan)), ' There is no way back. ', readersText(plan.groups)),
     plan?.groups?.length
       ? h(Table<TopicGroupRow>, {
           caption: 'Consumer groups',
@@ -154,6 +217,9 @@ export function DeleteTopicDialog({ topic, onClose, notify }: DeleteProps): JSX.
     h(Failed, { error: error ?? refusal }),
   );
 }
+
+/** 0: it is no number of queues. */
+const countIn = (typed: string): number => (/^\d{1,5}$/.test(typed.trim()) ? Number(typed) : 0);
 
 function textIn(event: Event): string {
   return (event.currentTarget as HTMLInputElement).value;

@@ -40,6 +40,7 @@ export function SchedulesView({ place, ...props }: ViewProps<'schedules'>): JSX.
         { class: 'acts' },
         h(ScheduleButton, { ...props, schedule, change: schedule.state === 'paused' ? 'resume' : 'pause' }),
         h(ScheduleButton, { ...props, schedule, change: 'run' }),
+        h(ScheduleButton, { ...props, schedule, change: 'remove' }),
       ),
   };
   return h(

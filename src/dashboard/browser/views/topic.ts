@@ -3,7 +3,7 @@ import type { TopicGroupRow } from '../../api/actions.ts';
 import type { TopicQueueRow } from '../../api/topics.ts';
 import { formatAtLeast, formatCount, formatRate, shellWord } from '../../texts/format.ts';
 import { SendDialog } from '../actions/send.ts';
-import { DeleteTopicDialog } from '../actions/topic.ts';
+import { AddQueuesDialog, DeleteTopicDialog } from '../actions/topic.ts';
 import { addressOf } from '../address.ts';
 import { countTile, Empty, Head, Link, Name, Panel, Sentence, Tiles } from '../elements.ts';
 import { type Column, Filter, List, Table } from '../list.ts';
@@ -30,13 +30,13 @@ const REPLICATION = {
   all: 'all replicas',
 } as const;
 
-export function TopicView({ answer, place, notify }: ViewProps<'topic'>): JSX.Element {
+export function TopicView({ answer, place, refresh, notify }: ViewProps<'topic'>): JSX.Element {
   const { topic, permission, replication, messages, messagesPerS, groups, queues, history } = answer;
   const { isPartial, hasMoreGroups } = answer;
   return h(
     'div',
     { class: 'stack' },
-    h(TopicHead, { answer, notify }),
+    h(TopicHead, { answer, refresh, notify }),
     answer.findings.map(({ title, remedy }) =>
       h(
         'div',
@@ -99,8 +99,8 @@ export function TopicView({ answer, place, notify }: ViewProps<'topic'>): JSX.El
   );
 }
 
-function TopicHead({ answer, notify }: Pick<ViewProps<'topic'>, 'answer' | 'notify'>): JSX.Element {
-  const { topic, system } = answer;
+function TopicHead({ answer, refresh, notify }: Omit<ViewProps<'topic'>, 'place'>): JSX.Element {
+  const { topic, system, priorities, brokerGroups, isPartial } = answer;
   return h(
     Head,
     { title: h(Name, { text: topic }), above: { title: 'Topics', path: ['topics'] }, note: h(BrokerPlaces, answer) },
@@ -113,6 +113,25 @@ function TopicHead({ answer, notify }: Pick<ViewProps<'topic'>, 'answer' | 'noti
           answer,
           command: `ledgermq send ${shellWord(topic)} --body test`,
           dialog: (onClose) => h(SendDialog, { topic, onClose, notify }),
+        }),
+    system || priorities !== undefined
+      ? null
+      : h(ActionButton, {
+          label: 'Add queues…',
+          action: 'addQueues',
+          answer,
+          // The brokers refuse it while a broker group of the topic is down.
+          isDisabled: isPartial === true,
+          command: `ledgermq topic update ${shellWord(topic)} --queues NUMBER`,
+          dialog: (onClose) =>
+            h(AddQueuesDialog, {
+              topic,
+              queues: answer.queues.total,
+              brokerGroups: brokerGroups.length,
+              onClose,
+              refresh,
+              notify,
+            }),
         }),
     system
       ? null

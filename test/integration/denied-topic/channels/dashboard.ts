@@ -50,6 +50,7 @@ const PAGES = {
 
 const ACTIONS = {
   previewReset: reads((t) => ({ ...both(t), to: 'first' })),
+  previewRestore: reads((t) => ({ ...both(t), queues: [{ brokerName: t.brokerName, queueId: t.queueId, to: 0 }] })),
   previewReplay: reads(group, letters),
   previewRun: reads((t) => ({ ...both(t), narrowing: {} })),
   previewRemove: reads(...inState(REMOVABLE, { narrowing: {} })),
@@ -57,6 +58,7 @@ const ACTIONS = {
   previewDeleteTopic: reads(topic),
 
   reset: changes((t) => ({ ...group(t), topic: t.group, queues: [{ brokerName: 'a', queueId: 0, from: 6, to: 9 }] })),
+  skipMessage: changes((t) => ({ ...group(t), ...spot(t) })),
   replay: changes(letters, (t) => ({ ...letters(t), changes: { topic: SALES } })),
   runJob: changes(job),
   runRetries: changes(both),
@@ -69,12 +71,15 @@ const ACTIONS = {
   resumeGroup: changes(group),
   limitGroup: changes((t) => ({ ...both(t), limit: { concurrency: 100 } })),
   setFairness: changes((t) => ({ ...both(t), fairness: true })),
-  changeSchedule: changes((t) => ({ ...topic(t), name: SCHEDULE, change: 'run' })),
+  changeSchedule: changes(
+    ...['run', 'remove'].map((change) => (t: Target) => ({ ...topic(t), name: SCHEDULE, change })),
+  ),
   cancelDelayed: changes((t) => ({ ...topic(t), msgId: t.id })),
   transferLeadership: 'needs Update on the cluster',
   createTopic: changes(topic),
+  addQueues: changes((t) => ({ ...topic(t), queues: 4 })),
   sendMessage: changes((t) => ({ ...topic(t), body: 'text' })),
-  deleteTopic: changes((t) => ({ ...topic(t), typed: t.topic, readers: [] })),
+  deleteTopic: changes((t) => ({ ...topic(t), typed: t.topic, readers: [], stamp: '' })),
 };
 
 export const dashboard: Channel = {
