@@ -14,7 +14,10 @@ interface DialogProps {
   readonly cancel?: string;
 }
 
-/** A dialog with the focus on Cancel, so that a stray Enter changes nothing. Escape closes it. */
+/**
+ * A dialog with the focus on Cancel, so that a stray Enter changes nothing. Enter in a field of one line submits it, and
+ * Escape closes it.
+ */
 export function Dialog({ title, onClose, children, buttons, cancel = 'Cancel' }: DialogProps): JSX.Element {
   const place = useRef<HTMLDialogElement>(null);
   const first = useRef<HTMLButtonElement>(null);
@@ -33,7 +36,12 @@ export function Dialog({ title, onClose, children, buttons, cancel = 'Cancel' }:
   }, []);
   return h(
     'dialog',
-    { ref: place, 'aria-labelledby': id, onClose: () => place.current?.isConnected && onClose() },
+    {
+      ref: place,
+      'aria-labelledby': id,
+      onClose: () => place.current?.isConnected && onClose(),
+      onKeyDown: submitOnEnter,
+    },
     h(
       'div',
       { class: 'inside' },
@@ -42,6 +50,18 @@ export function Dialog({ title, onClose, children, buttons, cancel = 'Cancel' }:
       h('div', { class: 'buttons' }, h('button', { ref: first, type: 'button', onClick: onClose }, cancel), buttons),
     ),
   );
+}
+
+/** Presses the last button, unless it is disabled. */
+function submitOnEnter(event: KeyboardEvent): void {
+  const { key, target, currentTarget, isComposing, repeat } = event;
+  if (key !== 'Enter' || isComposing || !(target instanceof HTMLInputElement)) return;
+
+  // A dialog may be inside a form of the page.
+  event.preventDefault();
+  const dialog = currentTarget as HTMLDialogElement;
+  // A key that is held down must not confirm a count that appears later.
+  if (!repeat) dialog.querySelector<HTMLButtonElement>('.buttons > button:last-child:not(:first-child)')?.click();
 }
 
 /** Shows the command for an action that this viewer may not use here. */
@@ -73,7 +93,10 @@ export function Failed({ error }: { readonly error: Pick<Failure, 'code' | 'mess
       );
 }
 
-/** The state of one action: it runs at most once at a time, and its failure is shown in the dialog. */
+/**
+ * The state of one action: it runs at most once at a time, and its failure is shown in the dialog. If the same request
+ * is made again after a failure, it has the same id, and so acts once even if only its answer was lost.
+ */
 export interface Running {
   readonly isRunning: boolean;
   readonly error: RequestError | null;
@@ -87,15 +110,27 @@ export interface Running {
 export function useAction(): Running {
   const [isRunning, setIsRunning] = useState(false);
   const [error, setError] = useState<RequestError | null>(null);
+  const unanswered = useRef(new Map<string, string>());
   const run: Running['run'] = (name, request, done) => {
+    const key = JSON.stringify([name, request]);
+    const requestId = unanswered.current.get(key) ?? newRequestId();
+    unanswered.current.set(key, requestId);
+    const answered: typeof done = (answer) => {
+      unanswered.current.delete(key);
+      done(answer);
+    };
+
     setIsRunning(true);
     setError(null);
-    postAction(name, request)
-      .then(done, (failure: unknown) => setError(errorOf(failure)))
+    postAction(name, { ...request, requestId })
+      .then(answered, (failure: unknown) => setError(errorOf(failure)))
       .finally(() => setIsRunning(false));
   };
   return { isRunning, error, run };
 }
+
+/** Pages without TLS have no crypto.randomUUID(). */
+const newRequestId = (): string => crypto.getRandomValues(new Uint32Array(4)).join('-');
 
 /** The newest answer to a preview. It is asked again when the request changes. */
 export interface Preview<T> {

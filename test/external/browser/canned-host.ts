@@ -51,7 +51,7 @@ export async function startCannedHost(): Promise<CannedHost> {
       return reply(200, 'application/json', '{}');
     }
     if (name === 'act') {
-      const act = JSON.parse(await text(request)) as ActionRequest;
+      const { requestId: _, ...act } = JSON.parse(await text(request)) as ActionRequest;
       host.actions.push(act);
       return reply(200, 'application/json', JSON.stringify(host.actionAnswers[act.act]));
     }
