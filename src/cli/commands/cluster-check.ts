@@ -28,7 +28,7 @@ async function check(context: Context, flags: ClientFlags): Promise<void> {
   await answers.readBacklogs();
   // A script may pass on a single row, so each row of the JSON states its whole cause.
   const overview = await answers.of('overview', flags.json ? { causes: 'whole' } : {});
-  const { advice = [], checked, watched, brokerGroups, failed } = overview;
+  const { advice = [], unlisted, checked, watched, brokerGroups, failed } = overview;
   const toWatch = overview.toWatch.map((row) => ({ ...row, cause: causeWithCommand(row) }));
   const problems = [...overview.problems, ...(await answers.disagreements(failed)).map(problemOf)];
   answers.endWith(overview);
@@ -37,6 +37,7 @@ async function check(context: Context, flags: ClientFlags): Promise<void> {
     const found = problems.map(({ kind, severity, object, remedy }) => ({ kind, severity, object, remedy }));
     return writeJson(context, {
       problems: found,
+      ...(unlisted !== undefined && { unlistedProblems: unlisted }),
       ...(advice.length > 0 && { advice }),
       groupsBehind: toWatch,
       groupsBehindCount: watched,

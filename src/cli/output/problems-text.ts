@@ -1,3 +1,4 @@
+import { counted } from '../../base/counted.ts';
 import { printable } from '../../base/printable.ts';
 import type { OverviewPage, Problem } from '../../dashboard/api/overview.ts';
 import { causeWithCommand } from '../../dashboard/texts/health-texts.ts';
@@ -6,7 +7,7 @@ import { formatTable } from './output.ts';
 /** The problems, the notes and the groups that are behind. A group can be a problem, too: its cause is printed once. */
 export function problemsText(
   problems: readonly Pick<Problem, 'title' | 'object' | 'remedy'>[],
-  { advice = [], toWatch, watched }: Pick<OverviewPage, 'advice' | 'toWatch' | 'watched'>,
+  { advice = [], unlisted, toWatch, watched }: Pick<OverviewPage, 'advice' | 'unlisted' | 'toWatch' | 'watched'>,
 ): string {
   const explained = new Set<string>();
   const lines = problems.map(({ title, object, remedy }) => {
@@ -14,6 +15,7 @@ export function problemsText(
     if (row !== undefined) explained.add(row.group);
     return `${title}: ${object}. ${(row && causeWithCommand(row)) ?? remedy}`;
   });
+  if (unlisted !== undefined) lines.push(`and ${counted(unlisted, 'more problem')} of these kinds`);
   const text = [...lines, ...advice.map((each) => `Note: ${each}`)].map((line) => `${printable(line)}\n`).join('');
   if (toWatch.length === 0) return text;
 

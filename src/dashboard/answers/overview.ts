@@ -30,9 +30,9 @@ import { LIMITS } from '../diagnosis/limits.ts';
 import {
   conflictProblems,
   deadLetterProblems,
+  firstOfEachKind,
   HARMLESS,
   isLeaderUnknown,
-  MAX_LISTED,
   placementProblems,
   replicaProblems,
   sendProblems,
@@ -85,28 +85,29 @@ export async function overviewPage(sources: Sources, query?: Query): Promise<Ove
   }));
   const trendOf = (row: ReplicaRow): Trend | null =>
     lists.history.trend(SERIES.behind + replicaKey(row), row.behind ?? 0, views.atMs);
-  const listed = [
+  const findings = [
     ...replicaProblems(replicas, withoutSuperseded(silent, views.value.views), trendOf),
     ...[conflictProblems, archiveProblems, placementProblems].flatMap((find) => find(views.value.views)),
-    ...topicConflictProblems(topics.value.topics.values()).slice(0, MAX_LISTED),
-    ...refusalProblems(diagnosis).slice(0, MAX_LISTED),
+    ...topicConflictProblems(topics.value.topics.values()),
+    ...refusalProblems(diagnosis),
     ...sendProblems(sends, diagnosis),
     ...returnedGroupFindings(diagnosis),
     ...storageFindings(diagnosis),
-    ...topicFindings(diagnosis).slice(0, MAX_LISTED),
-    ...scheduleProblems(overdue.value.schedules).slice(0, MAX_LISTED),
-    ...all
-      .flatMap(({ group, lag }) =>
-        lag === 0 ? [] : retentionFindings(diagnosis, group, backlogs.of(group)?.queues ?? []),
-      )
-      .slice(0, MAX_LISTED),
+    ...topicFindings(diagnosis),
+    ...scheduleProblems(overdue.value.schedules),
+    ...all.flatMap(({ group, lag }) =>
+      lag === 0 ? [] : retentionFindings(diagnosis, group, backlogs.of(group)?.queues ?? []),
+    ),
     ...consumerFindings(diagnosis, sources.viewer),
   ];
+  const listed = firstOfEachKind(findings);
 
   const rows = groupRows(sources, groups, judged);
   const referable = query?.text('causes') === 'whole' ? [] : listed;
   const { problems: late, ...behind } = await groupsBehind(sources, rows, retries, diagnosis, referable);
-  const found = [...listed, ...late, ...deadLetterProblems(known, diagnosis)];
+  const dying = deadLetterProblems(known, diagnosis);
+  const found = [...listed, ...late, ...firstOfEachKind(dying)];
+  const unlisted = findings.length + late.length + dying.length - found.length;
   const answer = answerOf(sources, [topics, groups, views], unchecked, topics.value.failed, groups.value.failed);
   const problems = problemAges
     .dated(found, answer.nowMs)
@@ -119,6 +120,7 @@ export async function overviewPage(sources: Sources, query?: Query): Promise<Ove
     ...answer,
     ...evidenceAbout(diagnosis, () => true),
     problems,
+    ...(unlisted > 0 && { unlisted }),
     checked: [
       `${counted(brokerGroups.length, 'broker group')} with a leader`,
       `${counted(replicas.length, 'replica')}, none behind`,
@@ -146,7 +148,7 @@ function adviceOf(
 ): string[] {
   const causes = toWatch.map(({ cause }) => cause);
   return [
-    ...crashAdvice(queues.values()).slice(0, MAX_LISTED),
+    ...crashAdvice(queues.values()),
     ...loginAdvice(diagnosis, causes, listed),
     ...resultAdvice(diagnosis),
     ...unreadAdvice(diagnosis.unreadTopics),
@@ -155,20 +157,20 @@ function adviceOf(
 
 function storageFindings(diagnosis: ClusterDiagnosis): Finding[] {
   return [
-    ...backlogFindings(diagnosis).slice(0, MAX_LISTED),
+    ...backlogFindings(diagnosis),
     ...trimFindings(diagnosis),
     ...resultFindings(diagnosis),
     ...policyFindings(diagnosis),
-    ...unreadFindings(diagnosis).slice(0, MAX_LISTED),
+    ...unreadFindings(diagnosis),
   ];
 }
 
 function consumerFindings(diagnosis: ClusterDiagnosis, viewer: Viewer): Finding[] {
   return [
-    ...ackFindings(diagnosis.unacknowledged).slice(0, MAX_LISTED),
-    ...filterFindings(diagnosis.filters, viewer).slice(0, MAX_LISTED),
-    ...subscriptionFindings(diagnosis).slice(0, MAX_LISTED),
-    ...fairnessFindings(diagnosis).slice(0, MAX_LISTED),
+    ...ackFindings(diagnosis.unacknowledged),
+    ...filterFindings(diagnosis.filters, viewer),
+    ...subscriptionFindings(diagnosis),
+    ...fairnessFindings(diagnosis),
   ];
 }
 

@@ -70,6 +70,8 @@ export interface GroupToWatch extends GroupRow {
 export interface OverviewPage extends PageBase, Evidence {
   /** Worst first. */
   readonly problems: readonly Problem[];
+  /** Number of further problems, beyond the first 50 of each kind. Groups that are behind count in `watched`. */
+  readonly unlisted?: number;
   /** What was checked, for a page without problems. Each is a short phrase, such as “3 broker groups have a leader”. */
   readonly checked: readonly string[];
   /** Sentences about things that are no problem, but that an operator should decide. */

@@ -1,11 +1,13 @@
 /* The cause of a job queue whose workers keep dying with one job. */
 
+import { counted } from '../../base/counted.ts';
 import type { Trouble } from '../../protocol/operations/job-health.ts';
 import type { QueueCrashes, QueueRow } from '../api/queues.ts';
 import type { Cluster } from '../cluster.ts';
 import { soon } from '../readings/cached.ts';
 import type { Sources } from '../sources.ts';
 import type { Cause } from './findings.ts';
+import { MAX_LISTED } from './problems.ts';
 
 const TIMEOUT_MS = 500;
 /** Dying workers cause these, and their usual remedies would not help. */
@@ -48,8 +50,10 @@ function crashText({ group, workers }: QueueRow, crashes: QueueCrashes, msgId: s
 
 /** For queues that are not in trouble, and so have no place among the problems. */
 export function crashAdvice(queues: Iterable<QueueRow>): string[] {
-  return [...queues].flatMap(({ group, trouble, crashes }) => {
+  const notes = [...queues].flatMap(({ group, trouble, crashes }) => {
     if (crashes === undefined || trouble !== null) return [];
     return `${crashes.deaths} workers in a row have died or frozen with one job. \`ledgermq group explain ${group}\` names it.`;
   });
+  const rest = notes.length - MAX_LISTED;
+  return rest > 0 ? [...notes.slice(0, MAX_LISTED), `Workers also die in ${counted(rest, 'further queue')}.`] : notes;
 }

@@ -12,8 +12,14 @@ import { longestOf } from './finding.ts';
 import { LIMITS } from './limits.ts';
 import { storesNothing } from './replica-states.ts';
 
-/** More groups with a problem are counted, not listed. */
+/** More problems of one kind are counted, not listed. */
 export const MAX_LISTED = 50;
+
+export function firstOfEachKind(findings: readonly Finding[]): Finding[] {
+  const kinds = [...Map.groupBy(findings, ({ kind }) => kind).values()];
+  const first = new Set(kinds.flatMap((own) => own.slice(0, MAX_LISTED)));
+  return findings.filter((finding) => first.has(finding));
+}
 
 /** A problem may have ended and begun again while no page was open for this long. */
 const UNWATCHED_MS = 120_000;
@@ -276,7 +282,7 @@ export function deadLetterProblems(
   groups: readonly { readonly group: string; readonly newDeadLetters: number }[],
   { deaths }: Pick<ClusterDiagnosis, 'deaths'>,
 ): Finding[] {
-  const dying = groups.filter(({ newDeadLetters }) => newDeadLetters > 0).slice(0, MAX_LISTED);
+  const dying = groups.filter(({ newDeadLetters }) => newDeadLetters > 0);
   return dying.map(({ group }): Finding => {
     const remedy =
       'Look at the reason of the last failure, mend the handler, then retry the letters on their page or with `ledgermq dlq retry`.';

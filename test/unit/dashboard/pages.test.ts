@@ -192,6 +192,11 @@ test('a search for names says that there are more than it lists', async () => {
   expect(await page('search', { text: 'orders-' })).not.toHaveProperty('hasMore');
 });
 
+test('the overview counts the problems of a kind that it does not list', async () => {
+  cluster.views = Array.from({ length: 53 }, (_, at) => ({ ...replica(`g${at}`, 1), status: null }));
+  expect(await page('overview')).toMatchObject({ problems: { length: 50 }, unlisted: 3 });
+});
+
 test('the overview has the sizes of the fullest disk', async () => {
   const disk = { freeBytes: 50, totalBytes: 200 };
   cluster.views = [

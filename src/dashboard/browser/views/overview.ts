@@ -108,7 +108,7 @@ function problemsOf({ problems, toWatch }: OverviewPage): Problem[] {
 /** Says first what is wrong. */
 export function OverviewView({ answer }: ViewProps<'overview'>): JSX.Element {
   const problems = problemsOf(answer);
-  const { user, watched, brokerGroups, topics, groups, lag, deadLetters, messagesPerS, traffic } = answer;
+  const { user, watched, unlisted = 0, brokerGroups, topics, groups, lag, deadLetters, messagesPerS, traffic } = answer;
   const scope = user === null ? [] : [`among the topics and groups on which user ${user} has a permission`];
   const checked = [...answer.checked, ...scope];
   const isPartial = answer.failed.length > 0;
@@ -116,7 +116,9 @@ export function OverviewView({ answer }: ViewProps<'overview'>): JSX.Element {
     'div',
     { class: 'stack' },
     h(Head, { title: 'Overview' }),
-    problems.length > 0 ? h(Problems, { problems, watched }) : h(Healthy, { checked, isFilling: answer.isFilling }),
+    problems.length > 0
+      ? h(Problems, { problems, watched, unlisted })
+      : h(Healthy, { checked, isFilling: answer.isFilling }),
     h(Notes, { advice: answer.advice ?? [] }),
     h(Tiles, {
       tiles: [
@@ -142,15 +144,17 @@ export function OverviewView({ answer }: ViewProps<'overview'>): JSX.Element {
   );
 }
 
-/** @param watched number of consumer groups that are behind or fail, listed or not */
-function Problems({
-  problems,
-  watched,
-}: {
+interface ProblemsProps {
   readonly problems: readonly Problem[];
+  /** Number of consumer groups that are behind or fail, listed or not. */
   readonly watched: number;
-}): JSX.Element {
-  const more = watched - problems.filter(({ kind }) => kind === 'noMembers' || kind === 'consumerLag').length;
+  /** Number of other problems that are not listed. */
+  readonly unlisted: number;
+}
+
+function Problems({ problems, watched, unlisted }: ProblemsProps): JSX.Element {
+  const more =
+    unlisted + watched - problems.filter(({ kind }) => kind === 'noMembers' || kind === 'consumerLag').length;
   return h(
     Panel,
     { title: formatNumberOf(problems.length, 'problem') },
@@ -175,6 +179,7 @@ function Problems({
         `${formatCount(more)} more:`,
         h(Link, { path: ['jobs'] }, 'All job queues'),
         h(Link, { path: ['groups'] }, 'All groups'),
+        unlisted > 0 && h(Link, { path: ['topics'] }, 'All topics'),
       ),
   );
 }

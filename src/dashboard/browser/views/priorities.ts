@@ -1,4 +1,5 @@
 import { h, type JSX } from 'preact';
+import { counted } from '../../../base/counted.ts';
 import type { PriorityRow } from '../../api/topics.ts';
 import { formatCount, formatDuration } from '../../texts/format.ts';
 import { NameLink, Panel } from '../elements.ts';
@@ -16,10 +17,17 @@ const COLUMNS: readonly Column<PriorityRow>[] = [
   },
 ];
 
+interface PriorityProps {
+  readonly rows: readonly PriorityRow[];
+  /** Of the topic. The rows may have only some of them. */
+  readonly groupCount: number;
+}
+
 /** Shows whether low priorities starve. */
-export function PriorityBacklog({ rows }: { readonly rows: readonly PriorityRow[] }): JSX.Element | null {
+export function PriorityBacklog({ rows, groupCount }: PriorityProps): JSX.Element | null {
   if (rows.length === 0) return null;
   const title = 'Backlog by priority';
+  const shown = new Set(rows.map(({ group }) => group)).size;
   return h(
     Panel,
     { title },
@@ -29,5 +37,6 @@ export function PriorityBacklog({ rows }: { readonly rows: readonly PriorityRow[
       rows,
       keyOf: ({ group, priority }) => `${priority} ${group}`,
     }),
+    shown < groupCount && h('div', { class: 'more' }, `Only the ${counted(shown, 'group')} with the largest lag`),
   );
 }

@@ -67,7 +67,7 @@ export function TopicView({ answer, place, refresh, notify }: ViewProps<'topic'>
       h(Readers, { topic, groups: isPartial && groups?.length === 0 ? null : groups }),
       hasMoreGroups && h('div', { class: 'more' }, 'These have the largest lag. Further groups read this topic.'),
     ),
-    h(PriorityBacklog, { rows: answer.priorities?.backlog ?? [] }),
+    h(PriorityBacklog, { rows: answer.priorities?.backlog ?? [], groupCount: groups?.length ?? 0 }),
     h(
       Panel,
       { title: 'Queues', tools: h(Filter, { place, label: 'Filter by broker group' }) },

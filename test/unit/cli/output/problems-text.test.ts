@@ -14,11 +14,12 @@ test('the cause of a group that is also a problem is printed once, with its comm
     { title: 'New dead letters', object: 'audit', remedy: 'Look at \u001b[2Jthem.' },
   ];
 
-  const text = problemsText(problems, { toWatch, watched: 3 });
+  const text = problemsText(problems, { unlisted: 2, toWatch, watched: 3 });
 
   expect(text.split('\n')).toEqual([
     'Paused for long: mails. It is paused. `ledgermq group resume mails` ends the pause.',
     expect.stringMatching(/^New dead letters: audit\. Look at [ -~]+them\.$/),
+    'and 2 more problems of these kinds',
     '',
     expect.stringMatching(/^CONSUMER GROUP/),
     expect.stringMatching(/^mails +5 +400 +see above$/),
