@@ -80,6 +80,31 @@ test('a job that kills its workers is named, with and without a worker, and its 
     expect(await operator.explain()).toBe('Healthy: null');
   }));
 
+test('a queue whose jobs have all died is not healthy until it finishes one, or its letters are gone', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const operator = operatorOf(cluster);
+    const jobs = cluster.client().jobs('mails');
+    await jobs.create({ queues: 1 });
+    await jobs.addMany(Array.from({ length: 155 }, () => ({ body: 'bad' })));
+    await jobs.work((job) => (job.text() === 'bad' ? Promise.reject(new Error('gone')) : undefined), {
+      maxAttempts: 1,
+      onError: () => {},
+    });
+    for (let minute = 0; minute < 12; minute++) {
+      await cluster.sleep(MINUTE_MS);
+      expect(await operator.explain()).toMatch(/^(Jobs fail|New dead letters|Has dead letters):/);
+    }
+
+    await jobs.add('good');
+    await cluster.sleep(MINUTE_MS);
+    expect(await operator.explain()).toBe('Healthy: null');
+
+    await cluster.sleep(10 * MINUTE_MS);
+    expect(await operator.explain()).toMatch(/^Has dead letters/);
+    await cluster.client().admin().purgeDeadLetters('mails');
+    expect(await operator.explain()).toBe('Healthy: null');
+  }));
+
 test('one job is not blamed if workers die with several', () =>
   simulate(1, ['a'], async (cluster) => {
     const app = cluster.client();
