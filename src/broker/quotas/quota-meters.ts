@@ -1,3 +1,4 @@
+import { counted } from '../../base/counted.ts';
 import { TokenBucket } from '../../base/token-bucket.ts';
 import type { Clock } from '../../io/clock.ts';
 import type { Quota, QuotaUse } from '../../protocol/operations/quotas.ts';
@@ -136,7 +137,7 @@ export class QuotaMeters implements Lifecycle {
       client !== null && client.waitMs(nowMs) >= (namespace?.waitMs(nowMs) ?? 0) ? client : namespace
     ) as Meter;
     const rates = [
-      ...(quota.messagesPerSecond === NO_LIMIT ? [] : [`${quota.messagesPerSecond} messages`]),
+      ...(quota.messagesPerSecond === NO_LIMIT ? [] : [counted(quota.messagesPerSecond, 'message')]),
       ...(quota.bytesPerSecond === NO_LIMIT ? [] : [`${quota.bytesPerSecond} bytes`]),
     ];
     return quotaCause(quota, `${rates.join(' and ')} per second`);

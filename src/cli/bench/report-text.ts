@@ -1,3 +1,4 @@
+import { counted } from '../../base/counted.ts';
 import type { DurableMode } from '../../io/node/platform.ts';
 import { grouped } from '../output/output.ts';
 import { percent } from './judgement.ts';
@@ -48,7 +49,7 @@ function shown(share: number | null | undefined): string {
 
 function machineText({ machine }: Report): string {
   return `Machine
-  ${machine.processor}, ${machine.cores} ${machine.cores === 1 ? 'core' : 'cores'}, ${(machine.memory_bytes / 2 ** 30).toFixed(1)} GiB
+  ${machine.processor}, ${counted(machine.cores, 'core')}, ${(machine.memory_bytes / 2 ** 30).toFixed(1)} GiB
   ${machine.system}, Node ${machine.node}
   data in ${machine.directory} (${machine.file_system ?? 'unknown file system'}), synced by ${DURABLE_WRITES[machine.durable_writes]}
 `;
@@ -135,7 +136,7 @@ export function warningsOf({ machine, settings, rows, low_rate: lowRate, curve }
     ({ usage }) => usage.io_wait === null || usage.busiest_loop === null || usage.written_bytes === null,
   );
   const warnings: readonly (readonly [boolean, string])[] = [
-    [errors > 0, `${grouped(errors)} messages failed.`],
+    [errors > 0, `${counted(errors, 'message')} failed.`],
     [
       IN_MEMORY.has(machine.file_system),
       `${machine.directory} is in memory, so no sync waits for a disk. Name a directory on a disk with --dir.`,
@@ -152,7 +153,7 @@ export function warningsOf({ machine, settings, rows, low_rate: lowRate, curve }
     [isAboveLimit, "A row is faster than the disk's limit: the speed of the disk changes. Repeat with more --seconds."],
     [
       machine.cores < machine.host_cores,
-      `Only ${machine.cores} of ${machine.host_cores} cores may be used, but busy cores and I/O wait refer to all.`,
+      `Only ${machine.cores} of ${counted(machine.host_cores, 'core')} may be used, but busy cores and I/O wait refer to all.`,
     ],
     [lacksCounters, `"${UNKNOWN}" in the bottlenecks: this system lacks the counter, which Linux has in /proc.`],
   ];

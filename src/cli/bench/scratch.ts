@@ -1,5 +1,6 @@
 import { mkdtempSync, rmSync, statfsSync } from 'node:fs';
 import { join } from 'node:path';
+import { counted } from '../../base/counted.ts';
 import { spaceOf } from '../../io/node/disk-space.ts';
 import { makeDirectory } from '../../io/node/make-directory.ts';
 import { CommandError, Exit } from '../context.ts';
@@ -30,7 +31,7 @@ export class Scratch {
       const neededBytes = groups * MIN_FREE_BYTES;
       if (this.freeBytes < neededBytes)
         throw new Error(
-          `only ${Math.floor(this.freeBytes / 2 ** 20)} MiB are free, but ${3 * groups} replicas need ${neededBytes / 2 ** 20} MiB`,
+          `only ${Math.floor(this.freeBytes / 2 ** 20)} MiB are free, but ${counted(3 * groups, 'replica')} need ${neededBytes / 2 ** 20} MiB`,
         );
       this.dir = mkdtempSync(join(parent, 'ledgermq-bench-'));
     } catch (error) {
@@ -58,7 +59,7 @@ export class Scratch {
     onProgress: (text: string) => void,
     run: (cluster: LocalCluster) => Promise<T>,
   ): Promise<T> {
-    onProgress(`starting ${3 * this.#groups} replicas in ${this.dir}`);
+    onProgress(`starting ${counted(3 * this.#groups, 'replica')} in ${this.dir}`);
     await using cluster = await LocalCluster.start({ dir: this.dir, groups: this.#groups, settings });
     return await this.step(run(cluster));
   }

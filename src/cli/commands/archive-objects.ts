@@ -1,6 +1,7 @@
 import type { Command } from 'commander';
 import type { History } from '../../archive/history.ts';
 import type { Survey } from '../../archive/restore-points.ts';
+import { counted } from '../../base/counted.ts';
 import { bucketOf, type ObjectStore, StoreError } from '../../io/object-store.ts';
 import { CommandError, type Context, Exit } from '../context.ts';
 import { type ArchiveFlags, openArchiveFor, withArchiveFlags } from '../input/archive-flags.ts';
@@ -147,11 +148,13 @@ function verify(context: Context, flags: VerifyFlags): Promise<void> {
         : read;
       histories.push({ ...history.place, ...found });
       const verdict =
-        found.problems.length === 0 ? `intact${goesDeep ? ', replayed' : ''}` : `${found.problems.length} problems`;
+        found.problems.length === 0
+          ? `intact${goesDeep ? ', replayed' : ''}`
+          : counted(found.problems.length, 'problem');
       if (!flags.json)
         write(
           context,
-          `${history.url}: ${grouped(found.objects)} objects, ${grouped(found.logBytes)} bytes of log, ${verdict}\n`,
+          `${history.url}: ${counted(found.objects, 'object')}, ${grouped(found.logBytes)} bytes of log, ${verdict}\n`,
         );
       if (!flags.json && found.problems.length === 0) write(context, `  restorable: ${showRanges(found.ranges)}\n`);
       for (const gap of found.knownGaps) note(context, gap);

@@ -1,5 +1,6 @@
 import { tmpdir } from 'node:os';
 import { type Command, Option } from 'commander';
+import { counted } from '../../base/counted.ts';
 import type { BenchResult, ProduceMode } from '../bench/load.ts';
 import { type Brokers, brokersOf } from '../connection/brokers.ts';
 import { type BrokerFlags, namesCluster } from '../connection/chosen-context.ts';
@@ -7,7 +8,7 @@ import { CommandError, type Context, Exit, usageError } from '../context.ts';
 import { CONTEXT_FLAG, integer, notNegative, seconds, secondsOrNone, size } from '../input/options.ts';
 import { typedPath } from '../input/typed-path.ts';
 import type { LocalCluster } from '../local/local-cluster.ts';
-import { formatTable, note, write, writeJson } from '../output/output.ts';
+import { formatTable, grouped, note, write, writeJson } from '../output/output.ts';
 
 interface ReportFlags {
   readonly json?: boolean;
@@ -178,7 +179,7 @@ async function consume(context: Context, flags: ConsumeFlags): Promise<void> {
     });
     const { consumed, ...shown } = result;
     if (consumed < backlog) {
-      note(context, `timed out: ${consumed} of ${backlog} messages consumed`);
+      note(context, `timed out: ${grouped(consumed)} of ${counted(backlog, 'message')} consumed`);
       context.exit = Exit.timedOut;
     }
     return shown;

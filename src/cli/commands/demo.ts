@@ -2,6 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Command } from 'commander';
+import { counted } from '../../base/counted.ts';
 import { CommandError, type Context, Exit } from '../context.ts';
 import type { DemoReport } from '../demo/demo-run.ts';
 import { integer, seconds } from '../input/options.ts';
@@ -48,7 +49,7 @@ async function demo(context: Context, flags: DemoFlags): Promise<void> {
     : linesOf(flags.input));
   const deadlineMs = performance.now() + flags.timeout * 1000;
   const dir = flags.dir ?? mkdtempSync(join(tmpdir(), 'ledgermq-demo-'));
-  say(`${grouped(messages.length)} messages read; starting ${3 * flags.groups} replicas in ${dir}`);
+  say(`${counted(messages.length, 'message')} read; starting ${counted(3 * flags.groups, 'replica')} in ${dir}`);
   // A signal can end this process at once: the replicas then stop by themselves.
   onStopSignal(
     () => process.exit(Exit.failed),
@@ -96,7 +97,7 @@ function textOf(report: DemoReport, passed: boolean): string {
   const lines: [string, string][] = [
     [
       'sent',
-      `${grouped(report.sent)} messages of ${grouped(report.keys)} keys, all acknowledged by a majority of disks`,
+      `${counted(report.sent, 'message')} of ${counted(report.keys, 'key')}, all acknowledged by a majority of disks`,
     ],
     ['consumed', grouped(report.consumed)],
     ['lost', grouped(report.lost)],

@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { type Command, InvalidArgumentError } from 'commander';
+import { counted } from '../../base/counted.ts';
 import type { Dashboard } from '../../dashboard/start.ts';
 import { DEFAULT_ENDPOINT } from '../connection/addresses.ts';
 import { brokersOf } from '../connection/brokers.ts';
@@ -51,7 +52,7 @@ async function dev(context: Context, options: DevOptions): Promise<void> {
   const { holdDirectory } = await import('../process/directory-hold.ts');
   const formed = formedReplicas(options.dir);
   if (formed !== null && formed !== options.replicas) {
-    const count = `${formed} replica${formed === 1 ? '' : 's'}`;
+    const count = counted(formed, 'replica');
     throw usageError(
       `${options.dir} has the data of a broker group with ${count}: use --replicas ${formed}, or another --dir`,
     );
@@ -164,7 +165,7 @@ function ready(
     context,
     [
       ...(dashboard === null ? [] : [`Open the dashboard: ${dashboard.url}`, '']),
-      `${pids.length === 1 ? 'One replica is running, as' : `${pids.length} replicas are running, each`} its own process (${pids.join(', ')}).`,
+      `${pids.length === 1 ? 'One replica is running, as' : `${counted(pids.length, 'replica')} are running, each`} its own process (${pids.join(', ')}).`,
       `  clients  ${endpoints.join(',')}`,
       `  admin    ${admin.map((url) => `${url}/metrics`).join(' ')}`,
       `  data     ${dir}`,

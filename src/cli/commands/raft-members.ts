@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Command, InvalidArgumentError } from 'commander';
+import { counted } from '../../base/counted.ts';
 import { hostPort } from '../../base/host-port.ts';
 import type { ReplicaView } from '../../client/admin/replicas.ts';
 import type { RaftStatus } from '../../protocol/operations/replicas.ts';
@@ -179,6 +180,6 @@ export function progressOf(
   if (op === Op.raftRemove || outgoing.length > 0)
     return `replica ${replicaId}: waiting for a majority of the old and of the new members`;
   if (learners.includes(replicaId))
-    return `replica ${replicaId} has ${grouped(peer?.matchIndex ?? 0)} of ${grouped(lastIndex)} log entries`;
+    return `replica ${replicaId} has ${grouped(peer?.matchIndex ?? 0)} of ${counted(lastIndex, 'log entry', 'log entries')}`;
   return `replica ${replicaId}: the leader cannot reach it yet; check that it is running at ${hostPort(body.host, body.port)}`;
 }

@@ -1,4 +1,5 @@
 import type { Command } from 'commander';
+import { counted } from '../../base/counted.ts';
 import { printable } from '../../base/printable.ts';
 import { refusedText } from '../../dashboard/diagnosis/evidence-texts.ts';
 import type { Context } from '../context.ts';
@@ -25,7 +26,7 @@ async function activity(context: Context, topic: string, flags: ClientFlags): Pr
     return writeJson(context, { topic, messages, messagesPerS, groups, history, delayed, refusals, failed });
   write(
     context,
-    `${topic}: ${messages} messages stored${messagesPerS === null ? '' : `, ${messagesPerS.toFixed(1)} per second`}\n`,
+    `${topic}: ${counted(messages, 'message')} stored${messagesPerS === null ? '' : `, ${messagesPerS.toFixed(1)} per second`}\n`,
   );
   if (delayed.messages > 0) write(context, `delayed: ${delayed.isComplete ? '' : 'at least '}${delayed.messages}\n`);
   for (const row of refusals) write(context, `${printable(refusedText(row))}\n`);

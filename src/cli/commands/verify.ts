@@ -1,4 +1,5 @@
 import type { Command } from 'commander';
+import { counted } from '../../base/counted.ts';
 import { AdminSession } from '../connection/admin-session.ts';
 import { type Context, Exit } from '../context.ts';
 import { type ClientFlags, seconds, withClientFlags } from '../input/options.ts';
@@ -31,7 +32,7 @@ async function verify(context: Context, flags: VerifyFlags): Promise<void> {
   const groups: VerifyResult[] = [];
   for (const { brokerName } of session.brokers) {
     const tick = (index: number, toIndex: number): void =>
-      progress.tick(() => `group ${brokerName}: ${grouped(index)} of ${grouped(toIndex)} entries`);
+      progress.tick(() => `group ${brokerName}: ${grouped(index)} of ${counted(toIndex, 'entry', 'entries')}`);
     groups.push(await verifyReplicas(session, brokerName, flags.timeout * 1000, tick));
   }
   endWith(context, session.absent);
@@ -51,7 +52,7 @@ function verdictOf(group: VerifyResult): string {
   const [damage] = group.damages;
   if (difference === null && damage !== undefined) {
     const where = `entry ${damage.index} at position ${damage.position} (${damage.fault})`;
-    const more = group.damages.length > 1 ? ` and at ${group.damages.length - 1} more places` : '';
+    const more = group.damages.length > 1 ? ` and at ${counted(group.damages.length - 1, 'more place')}` : '';
     return `${replicas} WERE DAMAGED: replica ${damage.replicaId} at ${where}${more}; repaired from another replica, and now identical: entries ${group.fromIndex} … ${group.toIndex}`;
   }
   if (difference === null) {

@@ -1,5 +1,6 @@
 import { randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { counted } from '../../base/counted.ts';
 import type { LedgerClient } from '../../client/ledger-client.ts';
 import type { SendResult } from '../../client/types.ts';
 import { type VerifyResult, verifyReplicas } from '../commands/verify-replicas.ts';
@@ -198,7 +199,7 @@ export class DemoRun {
     for (const send of kept) send();
     await killed;
     this.#say(
-      `killed the leader of group ${brokerName}, replica ${replicaId}, after ${grouped(afterMessages)} acknowledgements (kill -9)`,
+      `killed the leader of group ${brokerName}, replica ${replicaId}, after ${counted(afterMessages, 'acknowledgement')} (kill -9)`,
     );
     await sleep(AWAY_MS);
     await this.#cluster.restart(replicaId, undefined, brokerName);

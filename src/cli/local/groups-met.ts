@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { counted } from '../../base/counted.ts';
 import { AdminSession } from '../connection/admin-session.ts';
 import type { Brokers } from '../connection/brokers.ts';
 
@@ -15,7 +16,7 @@ export async function untilGroupsMet(brokers: Brokers, groups: number, timeoutMs
     brokers.endpoints.map(async (endpoint) => {
       while ((await session.routeOf(endpoint)).filter(({ leader }) => leader !== 0).length < groups) {
         if (performance.now() > deadlineMs)
-          throw new Error(`${endpoint} does not know all ${groups} broker groups after ${timeoutMs} ms`);
+          throw new Error(`${endpoint} does not know all ${counted(groups, 'broker group')} after ${timeoutMs} ms`);
         await sleep(POLL_MS);
       }
     }),

@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { counted } from '../../base/counted.ts';
 import { type ConfigKey, flagOf } from '../../config.ts';
 import type { Brokers } from '../connection/brokers.ts';
 import { usageError } from '../context.ts';
@@ -235,7 +236,7 @@ export class LocalCluster {
           const starts = this.#restartCounts.get(replica)?.count ?? 0;
           if (!replica.running && starts >= MAX_FAILED_STARTS)
             throw new Error(
-              `replica ${nameOf(replica)} was started ${starts} times and ended each time before it was ready:\n${replica.lastWords}`,
+              `replica ${nameOf(replica)} was started ${counted(starts, 'time')} and ended each time before it was ready:\n${replica.lastWords}`,
             );
           if (!replica.running && !this.#options.restart)
             throw new Error(`replica ${nameOf(replica)} ended:\n${replica.logTail()}`);

@@ -38,7 +38,7 @@ export async function exportTopic(context: Context, topic: string, flags: Export
   const messages = await (flags.from === undefined
     ? fromCluster(context, topic, work, flags)
     : fromSource(context, topic, work, flags.from, flags));
-  note(context, `exported ${grouped(messages)} messages of ${topic}`);
+  note(context, `exported ${counted(messages, 'message')} of ${topic}`);
 }
 
 async function fromCluster(context: Context, topic: string, work: string, flags: ExportFlags): Promise<number> {
@@ -55,13 +55,16 @@ async function fromCluster(context: Context, topic: string, work: string, flags:
   const cluster = new ClusterMessages(session, maker, filter);
   const shown = new Progress(context);
   await output.write(parts, (after) =>
-    cluster.read(parts, after, (done) => shown.tick(() => `read ${grouped(done)} of ${grouped(total)} messages`)),
+    cluster.read(parts, after, (done) => shown.tick(() => `read ${grouped(done)} of ${counted(total, 'message')}`)),
   );
   reportUndecodable(context, maker);
   const delayed = await findDelayed(session, topic, only);
   if (delayed !== null) noteDelayed(context, topic, delayed);
   if (cluster.expiredMessages > 0) {
-    note(context, `${cluster.expiredMessages} messages are left out: retention deleted them during the export`);
+    note(
+      context,
+      `${counted(cluster.expiredMessages, 'message is', 'messages are')} left out: deleted by retention during the export`,
+    );
     context.exit = Exit.failed;
   }
   return output.messages;

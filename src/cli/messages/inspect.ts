@@ -1,5 +1,6 @@
 import type { History } from '../../archive/history.ts';
 import { isKnownGap } from '../../archive/names.ts';
+import { counted } from '../../base/counted.ts';
 import { messagesIn } from '../../protocol/operations/topics.ts';
 import { ArchiveSource } from '../../reader/archive-source.ts';
 import { inspect, type LogReport, type Stretch } from '../../reader/inspect.ts';
@@ -70,9 +71,12 @@ function formatReport({
     ['broker group', brokerName],
     [
       'state',
-      `at index ${state.index}, feature level ${state.featureLevel}, digest ${state.digest}; ${comparedSnapshots} snapshots agree`,
+      `at index ${state.index}, feature level ${state.featureLevel}, digest ${state.digest}; ${counted(comparedSnapshots, 'snapshot agrees', 'snapshots agree')}`,
     ],
-    ['uncertain', `${uncertainEntries} entries at the end are not known to be committed; a few are normal`],
+    [
+      'uncertain',
+      `${counted(uncertainEntries, 'entry at the end is', 'entries at the end are')} not known to be committed; a few are normal`,
+    ],
     ['consumer groups', String(state.consumerGroups)],
     ['open transactions', String(state.openTransactions)],
     ...(damage.length === 0 ? ['none'] : damage).map((text): [string, string] => ['damage', text]),

@@ -1,10 +1,11 @@
+import { counted } from '../../base/counted.ts';
 import { describeGap } from '../../reader/log-replay.ts';
 import { Salvage } from '../../reader/salvage.ts';
 import type { LogSource } from '../../reader/source.ts';
 import type { Context } from '../context.ts';
 import type { SourceFlags } from '../input/source-flags.ts';
 import { noteFailure } from '../output/failure.ts';
-import { grouped, note } from '../output/output.ts';
+import { note } from '../output/output.ts';
 import { LineOutput } from './line-output.ts';
 import { LineMaker, type MessageLine, type Placed } from './message-line.ts';
 import { describeMissingGroup, openSources, showingProgress } from './sources.ts';
@@ -34,7 +35,7 @@ export async function salvageSource(context: Context, given: string, flags: Salv
     for (const [at, source] of sources.all.entries()) {
       const salvage = await Salvage.open(source, flags.topic);
       for await (const found of salvage.read(
-        showingProgress(context, source, () => `, ${grouped(output.messages)} messages`),
+        showingProgress(context, source, () => `, ${counted(output.messages, 'message')}`),
       )) {
         for (const line of maker.linesOf({ ...found, cursor: [at, ...found.cursor] })) {
           if (found.isUncertain === true) uncertain++;
@@ -45,7 +46,10 @@ export async function salvageSource(context: Context, given: string, flags: Salv
     }
   });
   reportUndecodable(context, maker);
-  note(context, `salvaged ${grouped(output.messages)} messages; ${grouped(uncertain)} of them are uncertain`);
+  note(
+    context,
+    `salvaged ${counted(output.messages, 'message')}; ${counted(uncertain, 'of them is', 'of them are')} uncertain`,
+  );
 }
 
 function report(
@@ -54,10 +58,16 @@ function report(
   { gaps, gapCount, batches, openTransactions }: Salvage,
 ): void {
   for (const gap of gaps) noteFailure(context, `${name}: ${describeGap(gap)}`);
-  if (gapCount > gaps.length) note(context, `${name}: ${gapCount - gaps.length} more gaps`);
+  if (gapCount > gaps.length) note(context, `${name}: ${counted(gapCount - gaps.length, 'more gap')}`);
   for (const fault of faults.list()) noteFailure(context, fault);
   if (batches.lostMessages > 0)
-    noteFailure(context, `${name}: ${batches.lostMessages} messages were delivered later, but their bytes are lost`);
+    noteFailure(
+      context,
+      `${name}: ${counted(batches.lostMessages, 'message was', 'messages were')} delivered later, but the bytes are lost`,
+    );
   if (openTransactions > 0)
-    note(context, `${name}: ${openTransactions} half messages are left out: their transactions have no outcome`);
+    note(
+      context,
+      `${name}: ${counted(openTransactions, 'half message is', 'half messages are')} left out: no outcome is recorded`,
+    );
 }

@@ -1,3 +1,4 @@
+import { counted } from '../../base/counted.ts';
 import { type MessageFilter, messageFilter } from '../../client/consuming/message-filter.ts';
 import type { LogSource } from '../../reader/source.ts';
 import type { Cursor } from '../../reader/stored-batches.ts';
@@ -5,7 +6,7 @@ import { TopicMessages } from '../../reader/topic-messages.ts';
 import { type Incarnation, surveyTopic, type TimeRange } from '../../reader/topic-survey.ts';
 import { CommandError, type Context, Exit, usageError } from '../context.ts';
 import type { SelectionFlags } from '../input/source-flags.ts';
-import { grouped, note } from '../output/output.ts';
+import { note } from '../output/output.ts';
 import type { LineMaker, MessageLine, Placed } from './message-line.ts';
 import { mebibytes, showingProgress } from './sources.ts';
 
@@ -108,7 +109,7 @@ export class SelectedMessages {
     const [first = 0, ...within] = after;
     for (const [at, { source, messages }] of this.logs.entries()) {
       if (at < first) continue;
-      const hooks = showingProgress(this.#context, source, () => `, ${grouped(count())} messages`);
+      const hooks = showingProgress(this.#context, source, () => `, ${counted(count(), 'message')}`);
       for await (const found of messages.read(this.range, at === first ? within : [], hooks))
         yield* this.#maker.linesOf({ ...found, cursor: [at, ...found.cursor] });
     }
@@ -132,10 +133,13 @@ export class SelectedMessages {
       if (expiredMessages > 0)
         note(
           this.#context,
-          `${source.name}: ${expiredMessages} messages are left out: they were sent before its start`,
+          `${source.name}: ${counted(expiredMessages, 'message is', 'messages are')} left out: sent before its start`,
         );
       if (lostMessages === 0) continue;
-      note(this.#context, `${source.name}: ${lostMessages} messages are left out: their bytes are damaged or missing`);
+      note(
+        this.#context,
+        `${source.name}: ${counted(lostMessages, 'message is', 'messages are')} left out: the bytes are damaged or missing`,
+      );
       this.#context.exit = Exit.failed;
     }
     reportUndecodable(this.#context, this.#maker);
@@ -146,7 +150,7 @@ export function reportUndecodable(context: Context, { undecodable }: LineMaker):
   if (undecodable === 0) return;
   note(
     context,
-    `${undecodable} messages are left out: their producer sent bodies or properties that cannot be decoded`,
+    `${counted(undecodable, 'message is', 'messages are')} left out: a producer sent bodies or properties that cannot be decoded`,
   );
   context.exit = Exit.failed;
 }

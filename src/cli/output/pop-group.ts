@@ -1,3 +1,4 @@
+import { counted } from '../../base/counted.ts';
 import type { PopOverview } from '../../client/admin/group-merge.ts';
 import type { PopCounts } from '../../protocol/operations/pops.ts';
 import { formatTable } from './output.ts';
@@ -19,7 +20,7 @@ export function popCountsText(
 /** The counts, consumers and messages in progress of a group that pops. */
 export function formatPopGroup(group: string, lag: number, pop: PopOverview, hasStreamRetries = false): string {
   const { inProgress, deadLetters, consumers, messages } = pop;
-  const head = `${group}: ${consumers.length} pop consumer${consumers.length === 1 ? '' : 's'}, lag ${lag}\n`;
+  const head = `${group}: ${counted(consumers.length, 'pop consumer')}, lag ${lag}\n`;
   const counts = `${popCountsText(pop, hasStreamRetries)}, ${deadLetters} dead\n`;
   const blocked =
     pop.blocked === null

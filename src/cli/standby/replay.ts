@@ -1,5 +1,7 @@
 /** `standby replay`: finds the lost tails, has them sent, and reports. */
+
 import { randomUUID } from 'node:crypto';
+import { counted } from '../../base/counted.ts';
 import { Op } from '../../protocol/operations.ts';
 import type { GroupRecord } from '../../standby/handover.ts';
 import { lastFork } from '../../standby/operating/forks.ts';
@@ -131,5 +133,5 @@ function show(
   if (refusal !== undefined)
     noteFailure(context, `${topic} is not complete; remove the cause, and repeat the command: ${refusal}`);
   if (counts.unreadable !== undefined)
-    noteFailure(context, `${grouped(counts.unreadable)} messages of ${topic} cannot be decoded`);
+    noteFailure(context, `${counted(counts.unreadable, 'message')} of ${topic} cannot be decoded`);
 }

@@ -6,6 +6,7 @@
  * A job follows the jobs that it waits for. A job that had released its deduplication key is sent without it. The end
  * of an older delay or transaction is left out, because the site that serves does the same by itself.
  */
+import { counted } from '../../base/counted.ts';
 import { COPY_TIMEOUT_MS, type Copy, CopySender } from '../../client/admin/copy-sender.ts';
 import type { ClientCore } from '../../client/client-core.ts';
 import type { MessageQueue } from '../../client/message-queue.ts';
@@ -259,7 +260,7 @@ export class TailReplay {
   }
 
   async #goOn(): Promise<void> {
-    this.#progress(`${this.#messages} messages are dealt with`);
+    this.#progress(`${counted(this.#messages, 'message is', 'messages are')} dealt with`);
     if (!this.#options.isDryRun) await this.#journal.keep();
   }
 

@@ -1,5 +1,6 @@
 import { type ComponentChildren, h, type JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
+import { counted } from '../../base/counted.ts';
 import type { FailedGroup } from '../api/actions.ts';
 import type { PageName } from '../api/pages.ts';
 import { formatDuration } from '../texts/format.ts';
@@ -274,7 +275,9 @@ function MissingGroups({ failed }: { readonly failed: readonly FailedGroup[] }):
     h(
       'strong',
       null,
-      failed.length === 1 ? 'A broker group does not answer' : `${failed.length} broker groups do not answer`,
+      failed.length === 1
+        ? 'A broker group does not answer'
+        : `${counted(failed.length, 'broker group')} do not answer`,
     ),
     h(
       'span',

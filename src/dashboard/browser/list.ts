@@ -1,5 +1,6 @@
 import { type ComponentChildren, h, type JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
+import { counted } from '../../base/counted.ts';
 import type { Rows } from '../api/common.ts';
 import { formatCount, formatNumberOf } from '../texts/format.ts';
 import type { PageAddress, Query } from './address.ts';
@@ -200,7 +201,7 @@ export function List<T>({ list, empty, ...table }: ListProps<T>): JSX.Element {
           h(
             'p',
             null,
-            `Nothing matches the filter. There ${list.total === 1 ? 'is one row' : `are ${formatCount(list.total)} rows`} without it.`,
+            `Nothing matches the filter. There ${list.total === 1 ? 'is one row' : `are ${counted(list.total, 'row')}`} without it.`,
           ),
           h('button', { type: 'button', onClick: () => changeQuery({ filter: null, page: null }) }, 'Clear the filter'),
         )

@@ -47,7 +47,8 @@ export function blockedKeysCause(blocked: GroupBlockedKeys | null, lag: number):
   const name = key === null ? 'An ordering key' : `The ordering key ${JSON.stringify(key)}`;
   const state = isDependent ? 'waits for other jobs' : `is not done after ${counted(attempts, 'attempt')}`;
   const first = `its first one in ${topic}, which ${state}`;
-  const others = keys === 1 ? '' : ` In all, ${keys} keys are blocked, with ${messages} jobs.`;
+  const others =
+    keys === 1 ? '' : ` In all, ${counted(keys, 'key is', 'keys are')} blocked, with ${counted(messages, 'job')}.`;
   const reach =
     fullQueues === 0
       ? 'Other keys are not blocked.'

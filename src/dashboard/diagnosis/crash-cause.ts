@@ -40,9 +40,9 @@ async function idOf(cluster: Cluster, { topic, brokerName, queueId, offset }: Qu
 function crashText({ group, workers }: QueueRow, crashes: QueueCrashes, msgId: string | null): string {
   const { topic, brokerName, queueId, offset, deaths, jobs } = crashes;
   const job = msgId === null ? `the job at offset ${offset} of ${topic} ${brokerName}/${queueId}` : `the job ${msgId}`;
-  const died = `${deaths} workers in a row have died or frozen with ${job}${workers === 0 ? ', and none is connected now' : ''}`;
+  const died = `${counted(deaths, 'worker')} in a row have died or frozen with ${job}${workers === 0 ? ', and none is connected now' : ''}`;
   if (jobs > 1)
-    return `${died}. Workers keep dying with ${jobs} jobs, so look at their logs for a fault that is not one job's.`;
+    return `${died}. Workers keep dying with ${counted(jobs, 'job')}, so look at their logs for a fault that is not one job's.`;
 
   const remove = `\`ledgermq message remove ${msgId ?? 'ID'} --topic ${topic} --group ${group} --force\``;
   return `${died}. It probably crashes them: look at their logs, or give it up with ${remove}.`;
@@ -52,7 +52,7 @@ function crashText({ group, workers }: QueueRow, crashes: QueueCrashes, msgId: s
 export function crashAdvice(queues: Iterable<QueueRow>): string[] {
   const notes = [...queues].flatMap(({ group, trouble, crashes }) => {
     if (crashes === undefined || trouble !== null) return [];
-    return `${crashes.deaths} workers in a row have died or frozen with one job. \`ledgermq group explain ${group}\` names it.`;
+    return `${counted(crashes.deaths, 'worker')} in a row have died or frozen with one job. \`ledgermq group explain ${group}\` names it.`;
   });
   const rest = notes.length - MAX_LISTED;
   return rest > 0 ? [...notes.slice(0, MAX_LISTED), `Workers also die in ${counted(rest, 'further queue')}.`] : notes;

@@ -1,3 +1,4 @@
+import { counted } from '../../base/counted.ts';
 import type { HandlerError, Refused } from '../../protocol/operations/diagnosis.ts';
 
 const sentence = (text: string): string => (/[.!?]$/.test(text) ? text : `${text}.`);
@@ -16,7 +17,7 @@ function askerText(user: string, client: string): string {
 export function refusedText({ code, count, operation, user, client, agoMs, detail }: Refused): string {
   const what = operation === 'hello' ? 'connection' : `${operation} request`;
   const last = `${/^[aeiou]/.test(what) ? 'An' : 'A'} ${what}${askerText(user, client)} was refused ${ago(agoMs)}`;
-  return sentence(`${last} (${code}${count === 1 ? '' : `, ${count.toLocaleString('en-US')} times`}): ${detail}`);
+  return sentence(`${last} (${code}${count === 1 ? '' : `, ${counted(count, 'time')}`}): ${detail}`);
 }
 
 export function handlerErrorText(

@@ -129,7 +129,7 @@ export function ackFindings(unacknowledged: ClusterDiagnosis['unacknowledged']):
   return [...Map.groupBy(unacknowledged, ({ group }) => group)].map(([group, consumers]): Finding => {
     const { consumer, isManual, expired, acknowledged } = consumers.reduce((a, b) => (b.expired > a.expired ? b : a));
     const acked = acknowledged === 0 ? 'none' : acknowledged.toLocaleString('en-US');
-    const others = consumers.length === 1 ? '' : ` The group has ${consumers.length} such workers.`;
+    const others = consumers.length === 1 ? '' : ` The group has ${counted(consumers.length, 'such worker')}.`;
     const why = isManual ? ACK_REMEDY : 'its handler hangs or blocks the process, so look at its log and restart it';
     const remedy = `The worker ${consumer} has let ${counted(expired, 'message')} expire, and acknowledged ${acked}: ${why}.${others} Expired messages are delivered again, and end as dead letters.`;
     return {
@@ -150,7 +150,7 @@ export function subscriptionFindings({
   unlikeFilters,
 }: Pick<ClusterDiagnosis, 'partlyRead' | 'unlikeFilters'>): Finding[] {
   const ofTopics = partlyRead.map(({ group, topic, members, subscribers, subscriber, other }): Finding => {
-    const cause = `The member ${subscriber} subscribes to ${topic}, but ${other} does not (${subscribers} of ${members} members do).`;
+    const cause = `The member ${subscriber} subscribes to ${topic}, but ${other} does not (${subscribers} of ${counted(members, 'member')} ${subscribers === 1 ? 'does' : 'do'}).`;
     const remedy = `${cause} Queues that fall to the others are not read. Give all members the same topics, or each service a group of its own.`;
     return { ...about('group', group), kind: 'topicsDiffer', title: 'Members have different topics', remedy };
   });

@@ -67,7 +67,7 @@ const CATCHING_UP: Readonly<Record<Trend | 'unknown', string>> = {
 function remedyOfLate({ behind, silentMs }: ReplicaRow, trend: Trend | null): string {
   if ((silentMs ?? 0) > LIMITS.silentMs)
     return 'It runs, but its leader does not hear from it. Look at the network between them.';
-  return `It lacks ${behind?.toLocaleString('en-US')} entries of the log. ${CATCHING_UP[trend ?? 'unknown']}`;
+  return `It lacks ${counted(behind ?? 0, 'entry', 'entries')} of the log. ${CATCHING_UP[trend ?? 'unknown']}`;
 }
 
 function remedyOfLeaderless(group: readonly ReplicaRow[]): string {
@@ -227,7 +227,7 @@ export function placementProblems(views: readonly ReplicaView[]): Finding[] {
       for (const [place, there] of Map.groupBy(voting, (status) => status[setting] ?? '')) {
         if (place === '' || there.length * 2 < voters.length) continue;
         const ids = there.map(({ replicaId }) => replicaId).join(', ');
-        const remedy = `Replicas ${ids} of its ${voters.length} voters share the ${setting} ${place}: if that fails, the group stops. Move replicas to other ${setting}s, or correct their setting ${setting}.`;
+        const remedy = `Replicas ${ids} of its ${counted(voters.length, 'voter')} share the ${setting} ${place}: if that fails, the group stops. Move replicas to other ${setting}s, or correct their setting ${setting}.`;
         return [
           { kind, severity: 'warning', title, object: brokerName, link: { page: 'brokers', name: brokerName }, remedy },
         ];

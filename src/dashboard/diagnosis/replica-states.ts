@@ -1,3 +1,4 @@
+import { counted } from '../../base/counted.ts';
 import { type ReplicaView, unverifiedLeader } from '../../client/admin/replicas.ts';
 import type { RaftStatus } from '../../protocol/operations/replicas.ts';
 import type { ReplicaRow } from '../api/brokers.ts';
@@ -100,7 +101,7 @@ function faultOf(
   if (role === 'down') return 'does not answer';
   if (diskFull) return 'disk full';
   if ((diskUsed ?? 0) > LIMITS.diskUsed) return 'disk nearly full';
-  if ((behind ?? 0) > LIMITS.behindEntries) return `${behind?.toLocaleString('en-US')} entries behind`;
+  if (behind !== null && behind > LIMITS.behindEntries) return `${counted(behind, 'entry', 'entries')} behind`;
   if ((silentMs ?? 0) > LIMITS.silentMs) return 'silent';
   return slowDisk === undefined ? null : `slow disk: ${formatDuration(slowDisk.writeMs)} a write`;
 }

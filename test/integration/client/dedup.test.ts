@@ -181,7 +181,7 @@ describe('deduplication, with users and TLS', SLOW, () => {
     expect((await broker.cli('message', 'dedup-key', 'c', '--topic', topic)).stdout).toMatch(/^free/);
     expect((await broker.cli('message', 'get', msgId)).stdout).toMatch(/dedup key +a b/);
     expect((await broker.cli('topic', 'describe', topic)).stdout).toMatch(
-      /deduplication: 1 of \d+ keys, 1 duplicates dropped/,
+      /deduplication: 1 of [\d,]+ keys, 1 duplicate dropped/,
     );
     expect((await send('--dedup-key', 'k')).stderr).toContain('needs --body');
     expect((await send('--body', 'x', '--dedup-window', '1h')).stderr).toContain('needs --dedup-key');

@@ -141,7 +141,7 @@ test(
     await broker.client.producer().send({ topic, body: 'x' });
     const before = (await broker.cli('definitions', 'export')).stdout;
     await admin.deleteTopic(topic);
-    expect(await revive(topic)).toMatchObject({ exit: 0, stdout: expect.stringContaining('replayed 1 messages') });
+    expect(await revive(topic)).toMatchObject({ exit: 0, stdout: expect.stringContaining('replayed 1 message of') });
     expect((await broker.cli('definitions', 'export')).stdout).toBe(before);
     expect(await admin.schedule(topic, 'leap')).toMatchObject({ state: 'paused' });
   },
@@ -163,7 +163,7 @@ test('a replay sends nothing from an older copy, or for a user who may not sync'
     failure(/nothing was replayed:\n.*may be behind.*NO_PERMISSION/),
   );
   expect(await again('--from', from)).toMatchObject(failure(/nothing was replayed:\n.*older copy/));
-  expect(await again()).toMatchObject({ exit: 0, stdout: expect.stringContaining('replayed 1 messages') });
+  expect(await again()).toMatchObject({ exit: 0, stdout: expect.stringContaining('replayed 1 message of') });
 });
 
 test('a replay from an archive that cannot catch up sends nothing, unless --until accepts its end', SLOW, async () => {

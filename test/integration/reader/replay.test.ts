@@ -106,7 +106,7 @@ test('a deleted topic comes back with its definition, messages, groups and delay
     '--json',
   );
   expect(JSON.parse(ran.stdout)).toMatchObject({ messages: 120, waiting: 2, groups: ['billing'] });
-  expect(ran.stderr).toContain(`1 open transactions are not replayed:\n  ${half} of tills`);
+  expect(ran.stderr).toContain(`1 open transaction is not replayed:\n  ${half} of tills`);
   const admin = broker.client.admin();
   expect(await admin.topics(['back'])).toMatchObject([{ messageType: 'fifo', perm: 6, queues: [{}, {}] }]);
   expect((await broker.exported('back')).map(portable)).toEqual(orders.map(portable));

@@ -192,7 +192,7 @@ test('a quota is a problem while it keeps throttling, and not for one burst', as
   pass(4_000);
   send(1);
   expect(await problems()).toEqual(
-    only(/^quotaThrottles jobs: .*3 times: client \* has reached its quota of 1 messages.*quota set/),
+    only(/^quotaThrottles jobs: .*3 times: client \* has reached its quota of 1 message\b.*quota set/),
   );
   pass(31_000);
   expect(await problems()).toEqual([]);
@@ -410,7 +410,7 @@ test('classic consumers of one group with different topics are a problem, until 
     });
   enter('billing', ['jobs']);
   enter('mailer', ['mails']);
-  const text = /member billing subscribes to jobs, but mailer does not \(1 of 2 members do\)/;
+  const text = /member billing subscribes to jobs, but mailer does not \(1 of 2 members does\)/;
   expect([await problems(), await cause()]).toEqual([only(text), expect.stringMatching(text)]);
   enter('mailer', ['jobs']);
   expect(await problems()).toEqual([]);

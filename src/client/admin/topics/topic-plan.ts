@@ -1,3 +1,4 @@
+import { counted } from '../../../base/counted.ts';
 import { LedgerError } from '../../../protocol/errors.ts';
 import { topicNotFound } from '../../../protocol/names.ts';
 import type { TopicShare } from '../../../protocol/operations/routes.ts';
@@ -101,7 +102,7 @@ export function planCreate(
     ...places.map((place) =>
       place === undefined
         ? 'other broker groups'
-        : isGiven('queues') && place.queues !== queues && `${place.queues} queues`,
+        : isGiven('queues') && place.queues !== queues && counted(place.queues, 'queue'),
     ),
   ];
   const difference = differences.find((text) => text !== false);

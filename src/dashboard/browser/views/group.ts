@@ -1,4 +1,5 @@
 import { h, type JSX } from 'preact';
+import { counted } from '../../../base/counted.ts';
 import type { MessagePlace } from '../../api/actions.ts';
 import type { GroupMember, GroupPage, GroupQueueRow } from '../../api/groups.ts';
 import { formatCount, formatDuration, formatNumberOf, shellWord, UNKNOWN } from '../../texts/format.ts';
@@ -183,7 +184,7 @@ function Members({ page }: { readonly page: GroupPage }): JSX.Element {
             ? h(
                 'div',
                 { class: 'more' },
-                `The ${members.length} members with the largest lag, of ${formatNumberOf(memberCount, 'member')}`,
+                `The ${counted(members.length, 'member')} with the largest lag, of ${formatNumberOf(memberCount, 'member')}`,
               )
             : null,
         ),

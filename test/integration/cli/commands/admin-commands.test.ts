@@ -333,8 +333,8 @@ describe('administration', () => {
   });
 
   test.each([
-    [3, 1, '2 timers in 1 time buckets, the next one due -\nfurther retries that share these timers: 1\nFROM'],
-    [2, 1, '2 timers in 1 time buckets, the next one due -\nFROM'],
+    [3, 1, '2 timers in 1 time bucket, the next one due -\nfurther retries that share these timers: 1\nFROM'],
+    [2, 1, '2 timers in 1 time bucket, the next one due -\nFROM'],
     [3, 2, '3 timers in 2 time buckets, the next one due -\nFROM'],
   ])('the total of delay list agrees with its rows (%i in %i buckets)', async (timers, bucketCount, text) => {
     const buckets = [{ fromMs: 0, toMs: 1, timers: 2 }];

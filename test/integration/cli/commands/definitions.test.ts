@@ -116,7 +116,7 @@ test('nothing is changed if one change is not allowed', SLOW, async () => {
     'no broker group z',
     'UNSET is not set',
     'has the topic typo',
-    'it has 1 messages; add --force',
+    'it has 1 message; add --force',
     'user boss: this command runs as',
   ])
     expect(refused.stderr).toContain(reason);

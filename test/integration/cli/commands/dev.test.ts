@@ -151,7 +151,7 @@ describe('dev', () => {
       endpoint,
     ]);
     expect(missing.stderr).toBe(
-      'ledgermq: TOPIC_NOT_FOUND: no topic "none"; trying again\ntimed out: 0 of 1 messages received\n',
+      'ledgermq: TOPIC_NOT_FOUND: no topic "none"; trying again\ntimed out: 0 of 1 message received\n',
     );
     expect(missing.exit).toBe(4);
     await ask('topic', 'create', 'orders', '--queues', '1');

@@ -51,7 +51,7 @@ test('a held message is listed, salvaged and replayed, stops a growth, and follo
   await broker.cli('archive', 'sync');
   const salvaged = await broker.cli('log', 'salvage', broker.path('archive'), '--topic', 'orders');
   expect(linesIn(salvaged.stdout)).toMatchObject([{ body: 'shipped', offset: null }]);
-  expect(salvaged.stderr).toContain('1 half messages are left out');
+  expect(salvaged.stderr).toContain('1 half message is left out');
   const from = ['--from', broker.path('archive'), '--progress-file', broker.path('progress')];
   await broker.cli('archive', 'replay', 'orders', ...from, '--into', 'copy', '--waiting');
   expect(await bodiesIn('copy')).toEqual(['shipped']);

@@ -88,7 +88,7 @@ test('a failure is reported while the input stays open', async () => {
   typed.sent[1]?.acknowledge();
   await expect(typed.done).rejects.toThrow('there is no topic T');
   expect(await typed.prints(1)).toEqual(['two']);
-  expect(typed.notes).toEqual(['1 of the first 2 lines were sent; not acknowledged: line 1\n']);
+  expect(typed.notes).toEqual(['1 of the first 2 lines was sent; not acknowledged: line 1\n']);
 });
 
 test('a long input waits while 2,048 results are missing', async () => {
