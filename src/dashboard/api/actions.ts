@@ -218,6 +218,8 @@ export interface Actions {
       readonly filter?: DeadLetterFilter;
       /** As in `changes` of the replay: the topic to which the dead letters go instead of their own. */
       readonly topic?: string;
+      /** As in the replay. A retry refuses a letter whose ordering key has moved to another broker group. */
+      readonly retry?: boolean;
     };
     readonly answer: ReplayPreview;
   };

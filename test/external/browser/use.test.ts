@@ -563,7 +563,7 @@ describe('actions', () => {
     await page.getByRole('button', { name: 'Replay 1 dead letter' }).click();
     await page.getByText('1 dead letter replayed').waitFor();
     expect(host.actions).toEqual([
-      { act: 'previewReplay', group: 'billing', filter: { text: 'price', notReplayed: true } },
+      { act: 'previewReplay', group: 'billing', filter: { text: 'price', notReplayed: true }, retry: true },
       { act: 'replay', group: 'billing', letters, ownGroupOnly: true, retry: true },
     ]);
     expect(host.queries.at(-1)?.query).toEqual({ group: 'billing', filter: 'price', notReplayed: 'true' });

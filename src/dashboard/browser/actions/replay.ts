@@ -60,7 +60,7 @@ export function ReplayDialog({
     chosen === null ? { filter: { ...letters, ...(retry && { notReplayed: true }) } } : { letters: chosen };
   const { answer: plan, error: failure } = usePreview(
     'previewReplay',
-    chosen?.length === 0 ? null : { group, ...choice, ...newTopic },
+    chosen?.length === 0 ? null : { group, ...choice, ...newTopic, ...(retry && { retry }) },
   );
   const { isRunning, error, run } = useAction();
   const isSure =
@@ -103,7 +103,9 @@ export function ReplayDialog({
     selectionFacts(letters),
     plan === null ? pending : h(Receivers, { plan, onlyGroup: ownGroupOnly ? group : null }),
     check('Only for this group', ownGroupOnly, setOwnGroupOnly),
-    mayRetry ? check('Also if it was replayed before, or a newer job has its key', isRepeating, setIsRepeating) : null,
+    mayRetry
+      ? check('Also if it was replayed before, or its key is taken or has moved', isRepeating, setIsRepeating)
+      : null,
     edited.length === 0 ? null : h('p', null, `It is sent with your changes to: ${edited.join(', ')}.`),
     plan !== null && plan.count > MANY
       ? h(
