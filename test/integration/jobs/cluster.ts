@@ -38,39 +38,49 @@ export interface Cluster {
   setRoundTrip(brokerName: string, roundTripMs: number): void;
 }
 
-/** Runs an application against real brokers in simulated time, without faults. Each broker group has one replica. */
+/** The machine of a replica. The first one has the name of its broker group. */
+export const hostOf = (brokerName: string, replicaId: number): string =>
+  replicaId === 1 ? brokerName : `${brokerName}-${replicaId}`;
+
+/**
+ * Runs an application against real brokers in simulated time, without faults.
+ * @param replicaIds of each broker group. With several, the methods of `Cluster` take a `hostOf()` for a broker's name.
+ */
 export async function simulate<T>(
   seed: number,
   brokerNames: readonly string[],
   application: (cluster: Cluster) => Promise<T>,
   settings: object = {},
+  replicaIds: readonly number[] = [1],
 ): Promise<T> {
   const scheduler = new SimScheduler(seed);
   const net = new SimNet(scheduler);
   const fail = (error: unknown): void => scheduler.fail(error);
+  const machines = new Map(
+    brokerNames.flatMap((brokerName) => {
+      const replicas = replicaIds.map((replicaId) => ({ replicaId, host: hostOf(brokerName, replicaId), port: PORT }));
+      return replicas.map((address) => [address.host, { ...address, brokerName, replicas }] as const);
+    }),
+  );
+  const hosts = [...machines.keys()];
   const processes = new Map(
-    [...brokerNames, 'application'].map((name, i) => [
+    [...hosts, 'application'].map((name, i) => [
       name,
       new SimProcess(i + 1, name, scheduler, net, new SimDisk(name, scheduler), (_, error) => fail(error)),
     ]),
   );
-  const addresses = brokerNames.map((host) => `${host}:${PORT}`);
-  const start = (brokerName: string): void => {
-    const address = { replicaId: 1, host: brokerName, port: PORT };
+  const addresses = hosts.map((host) => `${host}:${PORT}`);
+  const start = (host: string): void => {
     const sizes = { segmentBytes: SIZE_BYTES, snapshotIntervalBytes: SIZE_BYTES, hotTailBytes: SIZE_BYTES };
     const flags = {
-      ...address,
+      ...machines.get(host),
       ...sizes,
       ...settings,
-      brokerName,
-      replicas: [address],
       seeds: addresses.join(),
       dataDir: '/data',
       logLevel: 'silent',
     };
-    processes
-      .get(brokerName)
-      ?.start((io) => void startBroker(io, resolveConfig({ flags }), fail, () => {}).catch(fail));
+    processes.get(host)?.start((io) => void startBroker(io, resolveConfig({ flags }), fail, () => {}).catch(fail));
   };
   const results: T[] = [];
   const run = async (io: Io): Promise<void> => {
@@ -105,7 +115,7 @@ export async function simulate<T>(
     };
     results.push(await application(cluster));
   };
-  for (const brokerName of brokerNames) start(brokerName);
+  for (const host of hosts) start(host);
   processes.get('application')?.start((io) => void run(io).catch(fail));
   await withPooledPages(async () => {
     while (results.length === 0 && scheduler.nowUs < LONGEST_US) await scheduler.run(scheduler.nowUs + 1e6);

@@ -134,6 +134,7 @@ export const OTHERS = {
   'job-seeds': {
     checks: [
       ...testSeeds('test/integration/jobs/combinations.test.ts', { first: 41, blocks: 1, perBlock: 250 }),
+      ...testSeeds('test/integration/jobs/dashboard-actions/actions.test.ts', { first: 23, blocks: 1, perBlock: 300 }),
       ...testSeeds('test/integration/jobs/removal.test.ts', { first: 7, blocks: 1, perBlock: 200 }),
       ...testSeeds('test/integration/jobs/seals/order.test.ts', { first: 6, blocks: 1, perBlock: 15 }),
       ...testSeeds('test/integration/jobs/seals/limits.test.ts', { first: 5, blocks: 1, perBlock: 15 }),
