@@ -98,6 +98,8 @@ test(
   LONG,
   async () => {
     const queue = site.client.jobs('invoices');
+    // A later test counts the problems.
+    onTestFinished(async () => void (await site.client.admin().purgeDeadLetters('invoices')));
     await queue.addMany(Array.from({ length: 155 }, () => ({ body: 'x' })));
     await using _worker = await queue.work(() => Promise.reject(new NonRetryableError('gone')), { onError: () => {} });
     await expect.poll(() => queue.counts(), PATIENT).toMatchObject({ deadLetter: 155 });
@@ -109,6 +111,29 @@ test(
     await takePicture(site.page, 'all-died');
   },
 );
+
+test('lists that have a limit say that there is more', LONG, async () => {
+  const { client, page } = site;
+  const admin = client.admin();
+  await admin.createTopic('ranked', { priorities: 2 });
+  await client.producer().send({ topic: 'ranked', body: 'x' });
+  const groups = Array.from({ length: 53 }, (_, at) => `team-${at}`);
+  const fail = (): Promise<never> => Promise.reject(new NonRetryableError('gone'));
+  for (const group of groups) {
+    const queue = client.jobs('ranked', { group, consumeFromWhere: 'first' });
+    await using _worker = await queue.work(fail, { onError: () => {} });
+    await expect.poll(() => queue.counts(), PATIENT).toMatchObject({ deadLetter: 1 });
+  }
+  const textOf = (address: string) => () => site.open(address).then(mainText);
+
+  await expect.poll(textOf(''), PATIENT).toMatch(/50 problems.*\n3 more:/s);
+  await takePicture(page, 'more-problems');
+  expect((await site.cli('cluster', 'check')).stdout).toContain('and 3 more problems of these kinds');
+  await expect.poll(textOf('topics/ranked'), PATIENT).toContain('Only the 10 groups with the largest lag');
+  await takePicture(page, 'more-groups');
+  await expect.poll(textOf('search?text=team'), PATIENT).toContain('Further names match');
+  await takePicture(page, 'more-names');
+});
 
 describe('without a leader', LONG, () => {
   test('a job queue keeps its page, and the overview has no count', async () => {
