@@ -1,3 +1,4 @@
+import { counted } from '../../base/counted.ts';
 import type { Actions, Done } from '../api/actions.ts';
 import { replicaStates } from '../diagnosis/replica-states.ts';
 import { changed } from '../refusal.ts';
@@ -24,10 +25,11 @@ export async function transferLeadership(
   const name = `Replica ${brokerName}-${replicaId}`;
   if (replica === undefined) throw changed(`${name} does not exist.`);
   if (replica.role === 'leader') return { message: `${name} is the leader already.` };
-  if (!replica.canLead)
-    throw changed(
-      `${name} cannot lead now: ${replica.fault ?? `${replica.behind ?? 'an unknown number of'} entries behind`}.`,
-    );
+  if (!replica.canLead) {
+    const entries =
+      replica.behind === null ? 'an unknown number of entries' : counted(replica.behind, 'entry', 'entries');
+    throw changed(`${name} cannot lead now: ${replica.fault ?? `${entries} behind`}.`);
+  }
   await cluster.admin.transferLeadership(brokerName, replicaId);
   lists.replicas.forget();
   return { message: `${name} is the leader.` };

@@ -2,7 +2,7 @@ import { type ComponentChildren, h, type JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { counted } from '../../base/counted.ts';
 import type { Rows } from '../api/common.ts';
-import { formatCount, formatNumberOf } from '../texts/format.ts';
+import { formatCount } from '../texts/format.ts';
 import type { PageAddress, Query } from './address.ts';
 import { changeQuery } from './navigation.ts';
 
@@ -220,7 +220,7 @@ export function Pager({ list: { page, pages, matching }, onPage }: PagerProps): 
   return h(
     'div',
     { class: 'more' },
-    h('span', null, `Page ${formatCount(page)} of ${formatCount(pages)}, ${formatNumberOf(matching, 'row')}`),
+    h('span', null, `Page ${formatCount(page)} of ${formatCount(pages)}, ${counted(matching, 'row')}`),
     h('button', { type: 'button', class: 'small', disabled: page <= 1, onClick: go(page - 1) }, 'Previous'),
     h('button', { type: 'button', class: 'small', disabled: page >= pages, onClick: go(page + 1) }, 'Next'),
   );

@@ -70,11 +70,6 @@ function parts(timeMs: number, isUtc: boolean): [string, string] {
   return [iso.slice(0, -14), iso.slice(-13, -5)];
 }
 
-/** One of a number of things: "1 queue", "3 queues". */
-export function formatNumberOf(count: number, one: string, many = `${one}s`): string {
-  return `${formatCount(count)} ${count === 1 ? one : many}`;
-}
-
 /** A word as one argument of a POSIX shell. */
 export function shellWord(word: string): string {
   return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;

@@ -4,10 +4,12 @@
  * The dialog first finds the rows of the list, and shows their number. It then sends exactly these rows, in pieces. So
  * the action never touches a row that came after the count.
  */
+
 import { type ComponentChildren, h, type JSX, type RefObject } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
+import { counted } from '../../../base/counted.ts';
 import type { FailedGroup } from '../../api/actions.ts';
-import { formatCount, formatNumberOf } from '../../texts/format.ts';
+import { formatCount } from '../../texts/format.ts';
 import { Dialog, Failed, type Running, useAction } from '../dialog.ts';
 import type { Notice } from '../view.ts';
 import { finish, type ListDialogProps } from './list-dialog.ts';
@@ -115,7 +117,7 @@ export function BulkDialog<T extends Row>(props: BulkProps<T>): JSX.Element {
       title,
       onClose,
       cancel: isSending ? 'Stop' : 'Cancel',
-      buttons: h('button', button, isUncounted ? verb : `${verb} ${formatNumberOf(left, noun)}`),
+      buttons: h('button', button, isUncounted ? verb : `${verb} ${counted(left, noun)}`),
     },
     children,
     found.replayed > 0 && h('p', null, replayedText(found.replayed)),
@@ -138,13 +140,13 @@ function advanced<T extends Row>(before: Progress<T>, { count, isLowerBound, fai
 }
 
 const replayedText = (count: number): string =>
-  `${formatNumberOf(count, 'dead letter')} ${count === 1 ? 'was replayed, and stays' : 'were replayed, and stay'} as a record.`;
+  `${counted(count, 'dead letter')} ${count === 1 ? 'was replayed, and stays' : 'were replayed, and stay'} as a record.`;
 
 function noticeOf<T>({ verb, noun }: BulkProps<T>, found: Found<T>, progress: Progress<T>): Notice {
   const { count, failed, rest } = progress;
   const missing = found.rows.length - rest.length - count;
   const isUnsure = missing > 0 && progress.isLowerBound === true;
-  const number = formatNumberOf(count, noun);
+  const number = counted(count, noun);
   const done =
     verb === 'Remove'
       ? `Removed ${isUnsure ? 'at least ' : ''}${number}.`

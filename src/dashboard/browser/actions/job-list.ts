@@ -1,8 +1,10 @@
 /** The actions on all jobs of a list, as far as it is narrowed. */
+
 import { h, type JSX } from 'preact';
+import { counted } from '../../../base/counted.ts';
 import type { ListedPlace } from '../../../protocol/operations/job-lists.ts';
 import type { Actions, JobNarrowing, JobPlace } from '../../api/actions.ts';
-import { formatNumberOf, shellWord } from '../../texts/format.ts';
+import { shellWord } from '../../texts/format.ts';
 import { JOB_STATE_TEXTS, kindText } from '../../texts/job-texts.ts';
 import { Dialog, Failed, useAction } from '../dialog.ts';
 import { Name } from '../elements.ts';
@@ -123,7 +125,7 @@ function RunUnseenDialog({ answer: { topic }, ...props }: DialogProps): JSX.Elem
       const missed = failed.map(
         ({ brokerName, message }) => ` Some may remain at broker group ${brokerName}: ${message}`,
       );
-      const text = `${formatNumberOf(started, 'job')} can run now.${missed.join('')}`;
+      const text = `${counted(started, 'job')} can run now.${missed.join('')}`;
       finish(props, { text, severity: failed.length > 0 || started === 0 ? 'warning' : 'good' });
     });
   return h(

@@ -1,7 +1,8 @@
 import { type ComponentChildren, h, type JSX } from 'preact';
 import { useState } from 'preact/hooks';
+import { counted } from '../../../base/counted.ts';
 import type { DeadLetterEdits, RefusedDeadLetter, ReplayPreview, ReplayResult } from '../../api/actions.ts';
-import { formatCount, formatNumberOf } from '../../texts/format.ts';
+import { formatCount } from '../../texts/format.ts';
 import { Dialog, Failed, useAction, usePreview } from '../dialog.ts';
 import { Name } from '../elements.ts';
 import type { Notice } from '../view.ts';
@@ -97,7 +98,7 @@ export function ReplayDialog({
       buttons: h(
         'button',
         { type: 'button', class: 'danger', disabled: !isSure || isRunning, onClick: replay },
-        plan === null ? 'Replay' : `Replay ${formatNumberOf(plan.count, 'dead letter')}`,
+        plan === null ? 'Replay' : `Replay ${counted(plan.count, 'dead letter')}`,
       ),
     },
     selectionFacts(letters),
@@ -187,7 +188,7 @@ function groupNames(groups: readonly string[] | null): ComponentChildren {
 }
 
 function noticeOf({ replayed, refused }: ReplayResult): Notice {
-  const done = `${formatNumberOf(replayed.length, 'dead letter')} replayed.`;
+  const done = `${counted(replayed.length, 'dead letter')} replayed.`;
   return refused.length === 0
     ? { text: done, severity: 'good' }
     : {

@@ -1,6 +1,7 @@
 import { h, type JSX } from 'preact';
+import { counted } from '../../../base/counted.ts';
 import type { QueueMovePreview, ResetPreview } from '../../api/actions.ts';
-import { formatCount, formatNumberOf } from '../../texts/format.ts';
+import { formatCount } from '../../texts/format.ts';
 import { missedText } from '../../texts/missed-texts.ts';
 import { Name } from '../elements.ts';
 import { type Column, Table } from '../list.ts';
@@ -31,7 +32,7 @@ interface EffectProps {
 /** A count that is only an upper bound says so. */
 export function amountOf(plan: ResetPreview, field: 'repeats' | 'skips', noun: string): string {
   const isBound = plan.filter?.isCounted === false && plan[field] > 0;
-  return `${isBound ? 'up to ' : ''}${formatNumberOf(plan[field], noun)}`;
+  return `${isBound ? 'up to ' : ''}${counted(plan[field], noun)}`;
 }
 
 /** The label of the button that moves a job queue. */
@@ -47,7 +48,7 @@ export function jobVerbOf(plan: ResetPreview): string {
 function othersText({ members }: ResetPreview, hasJobs: boolean, isSkip: boolean): string {
   if (hasJobs) return isSkip ? 'Retries are skipped, too. Delayed jobs and dead letters stay.' : JOB_WARNING;
   if (members === 0) return `It has no members now. ${POP_WARNING}`;
-  return `Its ${members === 1 ? 'member continues' : `${formatCount(members)} members continue`} at the new place.`;
+  return `Its ${members === 1 ? 'member continues' : `${counted(members, 'member')} continue`} at the new place.`;
 }
 
 function filterText({ filter, members }: ResetPreview, hasJobs: boolean): string | null {
@@ -64,7 +65,7 @@ function filterText({ filter, members }: ResetPreview, hasJobs: boolean): string
 function retriesText({ retrying }: ResetPreview): string | null {
   if (retrying === 0) return null;
   if (retrying === null) return 'Its retries could not be counted. They stay, so the group still gets them.';
-  return `Its retries stay, so the group still gets ${formatNumberOf(retrying, 'failed message')} again.`;
+  return `Its retries stay, so the group still gets ${counted(retrying, 'failed message')} again.`;
 }
 
 /** What a move of offsets makes a group repeat or skip, in all and for each queue. */

@@ -1,6 +1,6 @@
 import { h, type JSX } from 'preact';
+import { counted } from '../../../base/counted.ts';
 import type { QueueMove, ResetPreview, ResetResult } from '../../api/actions.ts';
-import { formatNumberOf } from '../../texts/format.ts';
 import { missedText } from '../../texts/missed-texts.ts';
 import { Dialog, Failed, useAction, usePreview } from '../dialog.ts';
 import { Name } from '../elements.ts';
@@ -24,13 +24,13 @@ export function resetNotice(place: ResetPlace, result: ResetResult, done = moved
 }
 
 function movedText({ hasJobs }: ResetPlace, { moved }: ResetResult, verb: string): string {
-  if (!hasJobs) return `${formatNumberOf(moved, 'queue')} ${verb}`;
+  if (!hasJobs) return `${counted(moved, 'queue')} ${verb}`;
   return moved > 0 ? 'the workers continue at the new place' : 'nothing has moved';
 }
 
 function keptText(kept: ResetResult['kept'], hasJobs: boolean | undefined): string {
   if (kept.length === 0) return '';
-  return hasJobs ? PARTLY_MOVED : `${formatNumberOf(kept.length, 'queue')} stayed: ${kept[0]?.reason}`;
+  return hasJobs ? PARTLY_MOVED : `${counted(kept.length, 'queue')} stayed: ${kept[0]?.reason}`;
 }
 
 function noticeOf({ group, topic, hasJobs }: ResetPlace, done: string, { kept, failed }: ResetResult): Notice {
@@ -103,5 +103,5 @@ function RestoreDialog({ place, queues, onClose, onDone }: RestoreProps): JSX.El
 
 function verbOf(plan: ResetPreview | null, hasJobs: boolean): string {
   if (plan === null) return 'Restore';
-  return hasJobs ? jobVerbOf(plan) : `Restore ${formatNumberOf(plan.queues.length, 'queue')}`;
+  return hasJobs ? jobVerbOf(plan) : `Restore ${counted(plan.queues.length, 'queue')}`;
 }

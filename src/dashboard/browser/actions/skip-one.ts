@@ -1,7 +1,8 @@
 import { h, type JSX } from 'preact';
+import { counted } from '../../../base/counted.ts';
 import type { MessagePlace } from '../../api/actions.ts';
 import type { PageBase } from '../../api/common.ts';
-import { formatCount, formatNumberOf, shellWord } from '../../texts/format.ts';
+import { formatCount, shellWord } from '../../texts/format.ts';
 import { missedText } from '../../texts/missed-texts.ts';
 import { Dialog, Failed, useAction, usePreview } from '../dialog.ts';
 import { Name } from '../elements.ts';
@@ -50,7 +51,7 @@ function SkipOneDialog({ group, message, onClose, refresh, notify }: SkipOneProp
   const isNext = move?.to === offset + 1 && (move.from === null || move.from <= offset) && (move.skips ?? 0) <= 1;
   const skip = (): void =>
     run('skipMessage', { group, topic, brokerName, queueId, offset }, (result) => {
-      const done = `${formatNumberOf(result.moved, 'message')} skipped at offset ${formatCount(offset)} of ${brokerName}/${queueId}`;
+      const done = `${counted(result.moved, 'message')} skipped at offset ${formatCount(offset)} of ${brokerName}/${queueId}`;
       notify(resetNotice({ group, topic, notify, refresh }, result, done));
       refresh();
       onClose();

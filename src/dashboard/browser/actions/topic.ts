@@ -1,7 +1,7 @@
 import { h, type JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
+import { counted } from '../../../base/counted.ts';
 import type { DeletePreview, TopicGroupRow } from '../../api/actions.ts';
-import { formatNumberOf } from '../../texts/format.ts';
 import { Dialog, Failed, useAction, usePreview } from '../dialog.ts';
 import { Name } from '../elements.ts';
 import { Table } from '../list.ts';
@@ -118,17 +118,13 @@ export function AddQueuesDialog({
       buttons: h(
         'button',
         { type: 'button', class: 'main', disabled: added <= 0 || isRunning, onClick: add },
-        added > 0 ? `Add ${formatNumberOf(added, 'queue')}` : 'Add queues',
+        added > 0 ? `Add ${counted(added, 'queue')}` : 'Add queues',
       ),
     },
     h(
       'p',
       null,
-      h(
-        'strong',
-        null,
-        `It has ${formatNumberOf(queues, 'queue')} in ${formatNumberOf(brokerGroups, 'broker group')}.`,
-      ),
+      h('strong', null, `It has ${counted(queues, 'queue')} in ${counted(brokerGroups, 'broker group')}.`),
       ' Queues cannot be removed again. Each ordering key keeps its order, so its sends may wait for a moment.',
     ),
     h(
@@ -154,10 +150,10 @@ function readersText(groups: readonly TopicGroupRow[] | null): string {
 
 function lossText({ messages, delayed, inTransactions, schedules }: DeletePreview): string {
   const parts = [
-    formatNumberOf(messages, 'message'),
-    ...(delayed === 0 ? [] : [formatNumberOf(delayed, 'delayed message')]),
-    ...(inTransactions === 0 ? [] : [formatNumberOf(inTransactions, 'open transaction')]),
-    ...(schedules === 0 ? [] : [formatNumberOf(schedules, 'schedule')]),
+    counted(messages, 'message'),
+    ...(delayed === 0 ? [] : [counted(delayed, 'delayed message')]),
+    ...(inTransactions === 0 ? [] : [counted(inTransactions, 'open transaction')]),
+    ...(schedules === 0 ? [] : [counted(schedules, 'schedule')]),
   ];
   return `${new Intl.ListFormat('en-GB').format(parts)} will be lost.`;
 }

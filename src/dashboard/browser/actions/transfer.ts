@@ -1,6 +1,6 @@
 import { h, type JSX } from 'preact';
+import { counted } from '../../../base/counted.ts';
 import type { ReplicaRow } from '../../api/brokers.ts';
-import { formatNumberOf } from '../../texts/format.ts';
 import { Dialog, Failed, useAction } from '../dialog.ts';
 import { Name } from '../elements.ts';
 import type { Notice } from '../view.ts';
@@ -43,7 +43,7 @@ export function TransferDialog({
       'Replica ',
       name,
       address === '' ? '' : [' at ', h(Name, { text: address })],
-      behind === null ? '' : ` is ${formatNumberOf(behind, 'log entry', 'log entries')} behind.`,
+      behind === null ? '' : ` is ${counted(behind, 'log entry', 'log entries')} behind.`,
       ' Clients wait for a moment while it takes over; no message is lost.',
     ),
     h(Failed, { error }),

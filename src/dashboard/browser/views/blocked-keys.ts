@@ -1,6 +1,7 @@
 import { h, type JSX } from 'preact';
+import { counted } from '../../../base/counted.ts';
 import type { BlockedKeyRow, GroupBlockedKeys } from '../../api/groups.ts';
-import { formatCount, formatNumberOf, UNKNOWN } from '../../texts/format.ts';
+import { formatCount, UNKNOWN } from '../../texts/format.ts';
 import { Link, Name, Panel } from '../elements.ts';
 import { type Column, Table } from '../list.ts';
 
@@ -28,7 +29,7 @@ export function BlockedKeys({ blocked: { keys, longest } }: { readonly blocked: 
       null,
       h(Table<BlockedKeyRow>, { caption: 'Blocked keys', columns: COLUMNS, rows: longest, keyOf: placeOf }),
       longest.length < keys
-        ? h('div', { class: 'more' }, `The longest ${longest.length} of ${formatNumberOf(keys, 'key')}`)
+        ? h('div', { class: 'more' }, `The longest ${longest.length} of ${counted(keys, 'key')}`)
         : null,
     ),
   );

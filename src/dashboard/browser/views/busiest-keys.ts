@@ -1,8 +1,9 @@
 import { h, type JSX } from 'preact';
 import { useState } from 'preact/hooks';
+import { counted } from '../../../base/counted.ts';
 import type { BusyKey } from '../../../client/admin/group-controls-types.ts';
 import type { TopicKeys } from '../../api/groups.ts';
-import { formatCount, formatDuration, formatNumberOf } from '../../texts/format.ts';
+import { formatCount, formatDuration } from '../../texts/format.ts';
 import { holdOf, keyText } from '../../texts/key-texts.ts';
 import { Link, Name, Panel } from '../elements.ts';
 import { type Column, Table } from '../list.ts';
@@ -41,7 +42,7 @@ export function BusiestKeys({ topic, keys, keyCount, unread }: TopicKeys): JSX.E
       h(
         'span',
         null,
-        `${formatCount(rows.length)} of ${formatNumberOf(keyCount, 'key')} in `,
+        `${formatCount(rows.length)} of ${counted(keyCount, 'key')} in `,
         h(Name, { text: topic }),
         unread === 0 ? null : `. Jobs whose keys are not read yet: ${formatCount(unread)}`,
       ),

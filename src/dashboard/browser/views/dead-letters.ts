@@ -1,8 +1,9 @@
 import { h, type JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
+import { counted } from '../../../base/counted.ts';
 import type { DeadLetterFilter } from '../../api/actions.ts';
 import type { DeadLetterRow } from '../../api/dead-letters.ts';
-import { formatCount, formatNumberOf, shellWord, UNKNOWN } from '../../texts/format.ts';
+import { formatCount, shellWord, UNKNOWN } from '../../texts/format.ts';
 import { headlineOf } from '../../texts/job-texts.ts';
 import { keysOf } from '../actions/dead-letter-selection.ts';
 import { DownloadButton } from '../actions/download.ts';
@@ -252,7 +253,7 @@ function ReplayedSwitch({ isOn }: { readonly isOn: boolean }): JSX.Element {
 
 function NoRows({ answer }: Pick<ViewProps<'deadLetters'>, 'answer'>): JSX.Element {
   const { filter, total, searched, next } = answer;
-  const text = `${formatNumberOf(searched, 'dead letter')} searched.`;
+  const text = `${counted(searched, 'dead letter')} searched.`;
   if (next !== null) return h(Empty, { title: 'Nothing found yet', text });
   if (total > 0 && isNarrowed(filter))
     return h(Empty, { title: emptyTitle(answer, 'No dead letter matches the filter'), text });
@@ -275,7 +276,7 @@ function Footer({ answer: { rows, next }, place, selectedCount, onClear }: Foote
   return h(
     'div',
     { class: 'more' },
-    h('span', null, `${formatNumberOf(rows.length, 'dead letter')}${where}, newest first`),
+    h('span', null, `${counted(rows.length, 'dead letter')}${where}, newest first`),
     selectedCount === 0
       ? null
       : h('button', { type: 'button', class: 'small', onClick: onClear }, `Clear selection of ${selectedCount}`),

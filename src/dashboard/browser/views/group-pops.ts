@@ -1,6 +1,7 @@
 import { h, type JSX } from 'preact';
+import { counted } from '../../../base/counted.ts';
 import type { GroupPops, PopConsumerRow } from '../../api/groups.ts';
-import { formatCount, formatDuration, formatNumberOf } from '../../texts/format.ts';
+import { formatCount, formatDuration } from '../../texts/format.ts';
 import { Empty, Name, NameLink, Panel, Status } from '../elements.ts';
 import { type Column, Table } from '../list.ts';
 
@@ -56,7 +57,7 @@ export function PopConsumers({
             keyOf: ({ consumer }) => consumer,
           }),
           consumers.length < consumerCount
-            ? h('div', { class: 'more' }, `${consumers.length} of ${formatNumberOf(consumerCount, 'worker')}`)
+            ? h('div', { class: 'more' }, `${consumers.length} of ${counted(consumerCount, 'worker')}`)
             : null,
         ),
   );

@@ -2,7 +2,7 @@ import { h, type JSX } from 'preact';
 import { counted } from '../../../base/counted.ts';
 import type { MessagePlace } from '../../api/actions.ts';
 import type { GroupMember, GroupPage, GroupQueueRow } from '../../api/groups.ts';
-import { formatCount, formatDuration, formatNumberOf, shellWord, UNKNOWN } from '../../texts/format.ts';
+import { formatCount, formatDuration, shellWord, UNKNOWN } from '../../texts/format.ts';
 import { ResetDialog } from '../actions/reset.ts';
 import { SkipOneButton } from '../actions/skip-one.ts';
 import { addressOf } from '../address.ts';
@@ -184,7 +184,7 @@ function Members({ page }: { readonly page: GroupPage }): JSX.Element {
             ? h(
                 'div',
                 { class: 'more' },
-                `The ${counted(members.length, 'member')} with the largest lag, of ${formatNumberOf(memberCount, 'member')}`,
+                `The ${counted(members.length, 'member')} with the largest lag, of ${counted(memberCount, 'member')}`,
               )
             : null,
         ),

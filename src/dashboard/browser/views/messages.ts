@@ -1,7 +1,8 @@
 import { type ComponentChildren, h, type JSX } from 'preact';
+import { counted } from '../../../base/counted.ts';
 import type { MessagePlace } from '../../api/actions.ts';
 import type { MessageRow } from '../../api/messages.ts';
-import { formatBytes, formatCount, formatNumberOf } from '../../texts/format.ts';
+import { formatBytes, formatCount } from '../../texts/format.ts';
 import type { Query } from '../address.ts';
 import { BODY_COLUMN } from '../body-start.ts';
 import { Empty, Link, Name, NameLink, Time, TimeTitle } from '../elements.ts';
@@ -160,7 +161,7 @@ function Consumers({ row }: { readonly row: MessageRow }): JSX.Element {
       .slice(0, SHOWN_GROUPS)
       .map(({ group, state }) => h('li', { key: group }, h(NameLink, { page: 'groups', name: group }), ': ', state)),
     rest > 0
-      ? h('li', null, h(Link, { path: ['message'], query: { ...placeOf(row) } }, formatNumberOf(rest, 'more group')))
+      ? h('li', null, h(Link, { path: ['message'], query: { ...placeOf(row) } }, counted(rest, 'more group')))
       : null,
   );
 }

@@ -1,6 +1,7 @@
 import { h, type JSX } from 'preact';
+import { counted } from '../../../base/counted.ts';
 import type { BrokerGroupSummary, OverviewPage, Problem, Sends } from '../../api/overview.ts';
-import { formatAtLeast, formatCount, formatDuration, formatNumberOf, formatRate, UNKNOWN } from '../../texts/format.ts';
+import { formatAtLeast, formatCount, formatDuration, formatRate, UNKNOWN } from '../../texts/format.ts';
 import { groupProblem } from '../../texts/group-problem.ts';
 import { countTile, Disk, Head, Link, Name, Panel, Sentence, Status, Tiles } from '../elements.ts';
 import { type Column, Table } from '../list.ts';
@@ -157,7 +158,7 @@ function Problems({ problems, watched, unlisted }: ProblemsProps): JSX.Element {
     unlisted + watched - problems.filter(({ kind }) => kind === 'noMembers' || kind === 'consumerLag').length;
   return h(
     Panel,
-    { title: formatNumberOf(problems.length, 'problem') },
+    { title: counted(problems.length, 'problem') },
     h(
       'ul',
       { class: 'problems' },

@@ -1,7 +1,8 @@
 import { h, type JSX } from 'preact';
+import { counted } from '../../../base/counted.ts';
 import type { Trouble } from '../../../protocol/operations/job-health.ts';
 import type { PlacedQueue, QueueRow, QueueTrouble } from '../../api/queues.ts';
-import { formatAtLeast, formatCount, formatDuration, formatNumberOf } from '../../texts/format.ts';
+import { formatAtLeast, formatCount, formatDuration } from '../../texts/format.ts';
 import { healthText, troubleCause } from '../../texts/health-texts.ts';
 import { Head, Link, NameLink, NoneVisible, Status } from '../elements.ts';
 import { type Column, Filter, List } from '../list.ts';
@@ -91,7 +92,7 @@ function Bars({ finished, failed }: QueueRow): JSX.Element {
 /** All job queues by state. Those in trouble come first. */
 export function QueuesView({ answer, place }: ViewProps<'queues'>): JSX.Element {
   const { total, troubled, failed } = answer;
-  const summary = `${failed.length > 0 ? 'at least ' : ''}${formatNumberOf(total, 'queue')}${troubled === 0 ? '' : `, ${formatCount(troubled)} in trouble`}`;
+  const summary = `${failed.length > 0 ? 'at least ' : ''}${counted(total, 'queue')}${troubled === 0 ? '' : `, ${formatCount(troubled)} in trouble`}`;
   return h(
     'div',
     { class: 'stack' },
