@@ -59,6 +59,8 @@ export interface SearchedGroup {
 export interface MessagesPage extends PageBase {
   readonly rows: readonly MessageRow[];
   readonly searched: readonly SearchedGroup[];
+  /** No index has the key, and there was no time to compare it with the `dedupKey` of every dead letter. */
+  readonly hasUnsearchedLetters?: boolean;
   /** Pass it as `cursor` to get the next page; null = there is none. */
   readonly next: string | null;
 }

@@ -21,6 +21,9 @@ export interface FoundDeadLetters {
   readonly failed: readonly FailedGroup[];
 }
 
+/** The search for messages also asks for a complete deduplication key. */
+type Wanted = DeadLetterFilter & { readonly dedupKey?: string };
+
 interface Bounds {
   /** `next` of an earlier search. */
   readonly cursor: string | null;
@@ -38,7 +41,7 @@ interface Bounds {
 export async function findDeadLetters(
   sources: Sources,
   group: string,
-  filter: DeadLetterFilter,
+  filter: Wanted,
   bounds: Bounds,
 ): Promise<FoundDeadLetters> {
   const { cursor, pageSize: limit, enough, searchTimeoutMs, timeoutMs } = bounds;
@@ -74,16 +77,17 @@ function placesIn(cursor: string | null): readonly DeadLetterPlace[] {
 /** Whether the list has a dead letter. Its export, its replay and its removal ask the same. */
 export async function isListed(
   { message, msgId, origin, reason, member, replays }: DeadLetter,
-  { text = '', errorKind = '', worker = '', notReplayed = false, topic = origin.topic }: DeadLetterFilter,
+  { text = '', errorKind = '', worker = '', notReplayed = false, topic = origin.topic, dedupKey }: Wanted,
   readable: ReadableTopics,
 ): Promise<boolean> {
   if ((notReplayed && replays > 0) || origin.topic !== topic) return false;
   const parts = typedParts(text);
-  if (parts.length === 0 && errorKind === '' && worker === '') return true;
+  if (parts.length === 0 && errorKind === '' && worker === '' && dedupKey === undefined) return true;
   // A match would tell what its error or key contains.
   if (!(await readable.has(origin.topic))) return false;
   if (errorKind !== '' && !isOfKind(reason ?? '', errorKind)) return false;
   if (worker !== '' && member !== worker) return false;
+  if (dedupKey !== undefined && !(message.hasSoundProperties && message.dedupKey === dedupKey)) return false;
 
   const labels = message.hasSoundProperties
     ? [message.tag, message.dedupKey, message.orderingKey, ...message.keys]

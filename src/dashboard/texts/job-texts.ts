@@ -87,3 +87,6 @@ export function headlineOf(error: string): string {
 
 /** What people see of a kind of error (`../search/error-kinds.ts`). */
 export const kindText = (kind: string): string => kind.split('\n', 1)[0] as string;
+
+export const UNSEARCHED_LETTERS =
+  'Not all dead letters were searched for this dedupKey. The filter of their list finds it.';

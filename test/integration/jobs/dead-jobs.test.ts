@@ -122,6 +122,19 @@ describe.each([[['a']], [['a', 'b']]])('with the broker groups %j', (brokerNames
       ]);
     }));
 
+  test('a dead letter is found by its key without the name of its group, until it is removed', () =>
+    simulate(1, brokerNames, async (cluster) => {
+      const { app, mails, recover } = await outage(cluster);
+      const { msgId } = await mails.add('x', { dedupKey: 'o-1', dedupUntil: 'finished' });
+      await mails.add('y', { keys: ['o-1'] });
+      await recover();
+      const find = () => app.admin().jobStates('mails', { dedupKey: 'o-1' });
+
+      expect(await find()).toMatchObject({ msgId, groups: [{ group: 'mails', state: 'deadLetter' }] });
+      await mails.remove(msgId);
+      expect(await find()).toBeNull();
+    }));
+
   test('"retry all" after a second outage leaves out the jobs of the first', () =>
     simulate(1, brokerNames, async (cluster) => {
       const { mails, service, recover, bodies } = await outage(cluster);

@@ -3,6 +3,7 @@ import { counted } from '../../../base/counted.ts';
 import type { MessagePlace } from '../../api/actions.ts';
 import type { MessageRow } from '../../api/messages.ts';
 import { formatBytes, formatCount } from '../../texts/format.ts';
+import { UNSEARCHED_LETTERS } from '../../texts/job-texts.ts';
 import type { Query } from '../address.ts';
 import { BODY_COLUMN } from '../body-start.ts';
 import { Empty, Link, Name, NameLink, Time, TimeTitle } from '../elements.ts';
@@ -83,7 +84,7 @@ export function MessagesView({ answer, place }: ViewProps<'messages'>): JSX.Elem
 }
 
 function resultsOf(
-  { rows, searched, next }: ViewProps<'messages'>['answer'],
+  { rows, searched, next, hasUnsearchedLetters }: ViewProps<'messages'>['answer'],
   query: Readonly<Record<string, string>>,
 ): ComponentChildren {
   const isAsked = (query['id'] ?? query['key'] ?? query['topic']) !== undefined;
@@ -93,6 +94,8 @@ function resultsOf(
       text: 'Enter a key, a dedupKey, or the id that the producer got. A topic alone shows its newest messages. Bodies are not searched.',
     });
   }
+  if (rows.length === 0 && hasUnsearchedLetters)
+    return h(Empty, { title: 'No such message found so far', text: UNSEARCHED_LETTERS });
   if (rows.length === 0) return h(Nothing, { query, searched });
 
   const isFirstPage = query['cursor'] === undefined;

@@ -1,4 +1,5 @@
 import { h, type JSX } from 'preact';
+import { UNSEARCHED_LETTERS } from '../../texts/job-texts.ts';
 import { missedText } from '../../texts/missed-texts.ts';
 import type { PageAddress } from '../address.ts';
 import { Failed } from '../dialog.ts';
@@ -69,5 +70,6 @@ function Messages({ text: key, place }: { readonly text: string; readonly place:
     { title: 'Messages', tools: more },
     found(),
     missed ? h('p', { class: 'more warning' }, `The search is incomplete. ${missed}`) : null,
+    answer?.hasUnsearchedLetters && h('p', { class: 'more warning' }, UNSEARCHED_LETTERS),
   );
 }
