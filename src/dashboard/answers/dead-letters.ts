@@ -22,16 +22,16 @@ export async function deadLettersPage(sources: Sources, query: Query): Promise<D
   const group = query.text('group');
   const filter = filterIn(query);
   const list = await lists.groups.get();
-  const groups = [...list.value.groups.values()]
+  const all = [...list.value.groups.values()]
     .filter(({ deadLetters }) => deadLetters > 0)
     .sort((a, b) => b.deadLetters - a.deadLetters)
-    .slice(0, MAX_GROUPS)
     .map((each) => ({ group: each.group, deadLetters: each.deadLetters }));
+  const groups = { groups: all.slice(0, MAX_GROUPS), ...(all.length > MAX_GROUPS && { hasMoreGroups: true }) };
   if (group === null)
     return {
       ...answerOf(sources, [list], list.value.failed),
       group,
-      groups,
+      ...groups,
       filter,
       rows: [],
       total: 0,
@@ -52,7 +52,7 @@ export async function deadLettersPage(sources: Sources, query: Query): Promise<D
   return {
     ...answerOf(sources, [], found.failed),
     group,
-    groups,
+    ...groups,
     filter,
     rows,
     total: found.total,

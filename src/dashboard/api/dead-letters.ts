@@ -28,6 +28,7 @@ export interface DeadLettersPage extends PageBase {
   readonly group: string | null;
   /** Groups with dead letters, most first, at most 500. */
   readonly groups: readonly { readonly group: string; readonly deadLetters: number }[];
+  readonly hasMoreGroups?: boolean;
   /** The filter that chose `rows`. */
   readonly filter: DeadLetterFilter;
   /** Newest first. Other orders don't exist. */

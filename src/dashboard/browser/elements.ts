@@ -17,6 +17,11 @@ export function Name({ text }: { readonly text: string }): JSX.Element {
   return h('bdi', { class: text.length > SHORT ? 'long' : undefined }, visibleText(text));
 }
 
+/** A name in a table with many of them. It wraps sooner, so that the table fits its page. */
+export function Label({ text }: { readonly text: string }): JSX.Element {
+  return h('bdi', { class: text.length > SHORT / 2 ? 'long' : undefined }, visibleText(text));
+}
+
 /** A sentence of the server. The commands in it stand between backticks. */
 export function Sentence({ text }: { readonly text: string }): JSX.Element {
   const parts = visibleText(text).split(/`(ledgermq [^`]*)`/);

@@ -180,10 +180,10 @@ button.fold[aria-expanded="true"]::before { rotate: 90deg; }
 .jobs td .acts { flex-wrap: nowrap; justify-content: end; }
 .jobs td:has(> .body-start) { width: 30%; }
 .jobs table:has(.reason) td:has(> .body-start) { width: 19%; }
+:is(.jobs, .letters) table:has(.reason):has(td > .long) td:has(> .body-start) { width: 13%; }
 :is(.jobs, .letters) tbody :is(th, td):has(.long) { min-width: 96px; }
 :is(.jobs, .letters) :is(th, td):not(:first-child, :last-child) { padding-left: 8px; padding-right: 8px; }
 :is(.jobs, .letters) .reason { min-width: 160px; }
-.jobs table:not(.cards) td:has(> .acts) { position: sticky; right: 0; background: var(--panel); }
 .bars { display: block; color: var(--plot-1); stroke-width: 2; box-shadow: 0 1px var(--line); }
 .bars path { stroke: currentColor; }
 .queues :is(th, td):not(:first-child, :last-child) { padding-left: 8px; padding-right: 8px; }

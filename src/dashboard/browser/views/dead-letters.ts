@@ -11,7 +11,7 @@ import { RemoveDeadLettersDialog } from '../actions/remove-dead-letters.ts';
 import { ReplayDialog } from '../actions/replay.ts';
 import { addressOf, given, type PageAddress, type Query } from '../address.ts';
 import { BODY_COLUMN } from '../body-start.ts';
-import { Empty, emptyTitle, Head, Link, Name, NameLink, NoneVisible, Time, TimeTitle } from '../elements.ts';
+import { Empty, emptyTitle, Head, Label, Link, Name, NameLink, NoneVisible, Time, TimeTitle } from '../elements.ts';
 import { type Column, Filter, Table } from '../list.ts';
 import { changeQuery } from '../navigation.ts';
 import { ActionButton, type ViewProps } from '../view.ts';
@@ -62,6 +62,8 @@ function Groups({ answer }: ViewProps<'deadLetters'>): JSX.Element {
             rows: groups,
             keyOf: ({ group }) => group,
           }),
+      answer.hasMoreGroups &&
+        h('p', { class: 'more' }, 'Further groups have fewer dead letters. Their own pages list them.'),
     ),
   );
 }
@@ -82,10 +84,16 @@ function columnsFor(group: string): readonly Column<DeadLetterRow>[] {
     {
       id: 'keys',
       title: 'Keys',
-      cell: (letter) => h(Name, { text: keysOf(letter).join(', ') }),
+      cell: (letter) => h(Label, { text: keysOf(letter).join(', ') }),
       hasValue: (letter) => keysOf(letter).length > 0,
     },
-    { id: 'tag', title: 'Tag', cell: ({ tag }) => h(Name, { text: tag ?? '' }), hasValue: ({ tag }) => tag !== null },
+    { id: 'tag', title: 'Tag', cell: ({ tag }) => h(Label, { text: tag ?? '' }), hasValue: ({ tag }) => tag !== null },
+    {
+      id: 'orderingKey',
+      title: 'Ordering key',
+      cell: ({ orderingKey }) => h(Label, { text: orderingKey ?? '' }),
+      hasValue: ({ orderingKey }) => orderingKey !== null,
+    },
     BODY_COLUMN,
     {
       id: 'reason',
@@ -96,7 +104,11 @@ function columnsFor(group: string): readonly Column<DeadLetterRow>[] {
           ? UNKNOWN
           : h('span', { class: 'reason', title: reason }, h(Name, { text: headlineOf(reason) })),
     },
-    { id: 'member', title: 'Failed at', cell: ({ member }) => (member === null ? UNKNOWN : h(Name, { text: member })) },
+    {
+      id: 'member',
+      title: 'Failed at',
+      cell: ({ member }) => (member === null ? UNKNOWN : h(Label, { text: member })),
+    },
     { id: 'attempts', title: 'Attempts', isNumber: true, cell: ({ attempts }) => formatCount(attempts) },
     {
       id: 'replays',

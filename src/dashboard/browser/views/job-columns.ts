@@ -4,7 +4,7 @@ import type { JobRow, JobsPage } from '../../api/jobs.ts';
 import { formatCount, formatDuration } from '../../texts/format.ts';
 import { awaitedText, headlineOf } from '../../texts/job-texts.ts';
 import { BODY_COLUMN } from '../body-start.ts';
-import { Link, Name, Time, TimeTitle } from '../elements.ts';
+import { Label, Link, Name, Time, TimeTitle } from '../elements.ts';
 import type { Column } from '../list.ts';
 import { Progress } from '../progress.ts';
 import { BrokerBadge } from './broker-places.ts';
@@ -13,7 +13,7 @@ import { BrokerBadge } from './broker-places.ts';
 const ID_DIGITS = 6;
 
 function textColumn(id: 'tag' | 'orderingKey' | 'worker', title: string): Column<JobRow> {
-  return { id, title, cell: (row) => h(Name, { text: row[id] ?? '' }), hasValue: (row) => row[id] !== null };
+  return { id, title, cell: (row) => h(Label, { text: row[id] ?? '' }), hasValue: (row) => row[id] !== null };
 }
 
 const LABELS: readonly Column<JobRow>[] = [
@@ -117,6 +117,6 @@ export function JobLink({
 }): JSX.Element {
   const { msgId, keys } = job;
   const name =
-    keys.length > 0 ? h(Name, { text: keys.join(', ') }) : h('span', { class: 'mono' }, `…${msgId.slice(-ID_DIGITS)}`);
+    keys.length > 0 ? h(Label, { text: keys.join(', ') }) : h('span', { class: 'mono' }, `…${msgId.slice(-ID_DIGITS)}`);
   return h(Link, { path: [group === '' ? 'message' : 'job'], query: { id: msgId, group } }, name);
 }
