@@ -135,7 +135,7 @@ test('one retry is found by its key and removed, and no search finds it then', P
   await page.getByText(/No (further )?job matches/).waitFor();
   await page.getByLabel('Find a topic, group or message').fill('order-4000');
   await page.keyboard.press('Enter');
-  await page.getByText('No such message found').waitFor();
+  await page.getByText('None was found with this key or id.').waitFor();
 });
 
 test('the failing host is found among 10,000 retries, and only its jobs are run, each once', PATIENT, async () => {
