@@ -69,7 +69,7 @@ interface SearchStep<Request, Found> {
 export interface RemovalResult {
   /** Without those that have left the list since they were found. */
   readonly removed: number;
-  /** An answer of a broker was lost, so more of the chosen ones may be removed. */
+  /** An answer of a broker was lost, so the number may be too low. */
   readonly isLowerBound?: boolean;
   readonly failed: readonly FailedGroup[];
 }
@@ -252,7 +252,7 @@ export interface Actions {
    */
   readonly runRetries: {
     readonly request: JobQueue & { readonly only?: readonly JobPlace[] };
-    readonly answer: { readonly started: number; readonly failed: readonly FailedGroup[] };
+    readonly answer: { readonly started: number } & Omit<RemovalResult, 'removed'>;
   };
   /** Refused with CHANGED if the job does not wait for a time. */
   readonly runJob: { readonly request: JobQueue & { readonly msgId: string }; readonly answer: Done };

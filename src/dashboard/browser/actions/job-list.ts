@@ -109,7 +109,7 @@ function RunDialog({
       search: (run, from, done) =>
         run('previewRun', { group, topic, narrowing, ...from }, ({ places, next }) => done({ rows: places, next })),
       act: (run, only, done) =>
-        run('runRetries', { group, topic, only }, ({ started, failed }) => done({ count: started, failed })),
+        run('runRetries', { group, topic, only }, (result) => done({ ...result, count: result.started })),
     },
     h('p', null, RETRY_TEXT),
     facts(['Topic', topic], ...factsOf(narrowing)),
@@ -121,11 +121,11 @@ function RunUnseenDialog({ answer: { topic }, ...props }: DialogProps): JSX.Elem
   const { group, onClose } = props;
   const { isRunning, error, run } = useAction();
   const start = (): void =>
-    run('runRetries', { group, topic }, ({ started, failed }) => {
+    run('runRetries', { group, topic }, ({ started, isLowerBound, failed }) => {
       const missed = failed.map(
         ({ brokerName, message }) => ` Some may remain at broker group ${brokerName}: ${message}`,
       );
-      const text = `${counted(started, 'job')} can run now.${missed.join('')}`;
+      const text = `${isLowerBound ? 'At least ' : ''}${counted(started, 'job')} can run now.${missed.join('')}`;
       finish(props, { text, severity: failed.length > 0 || started === 0 ? 'warning' : 'good' });
     });
   return h(

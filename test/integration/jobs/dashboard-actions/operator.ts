@@ -126,7 +126,7 @@ export class Operator {
     const list = { ...QUEUE, state: state as RemovableState };
     return this.#bulk(
       async () => (await this.#search('previewRemove', { ...list, narrowing })).flatMap(({ jobs }) => jobs),
-      async (jobs, post) => removalReport(await post('removeJobs', { ...list, jobs })),
+      async (jobs, post) => bulkReport(await post('removeJobs', { ...list, jobs })),
     );
   }
 
@@ -135,7 +135,7 @@ export class Operator {
     const search = async () => (await this.#search('previewRemoveDead', request)).flatMap(({ letters }) => letters);
     return this.#bulk(
       async () => (ticked === null ? search() : lettersOf(ticked).map(({ replays: _, ...address }) => address)),
-      async (letters, post) => removalReport(await post('removeDead', { group: GROUP, letters })),
+      async (letters, post) => bulkReport(await post('removeDead', { group: GROUP, letters })),
     );
   }
 
@@ -143,8 +143,8 @@ export class Operator {
     return this.#bulk(
       async () => (await this.#search('previewRun', { ...QUEUE, narrowing })).flatMap(({ places }) => places),
       async (only, post) => {
-        const { started, failed } = await post('runRetries', { ...QUEUE, only });
-        return { count: started, isComplete: failed.length === 0, isExact: true };
+        const { started, ...rest } = await post('runRetries', { ...QUEUE, only });
+        return bulkReport({ removed: started, ...rest });
       },
     );
   }
@@ -265,7 +265,7 @@ const asJson = (value: unknown): unknown => JSON.parse(JSON.stringify(value));
 
 const lettersOf = (rows: readonly Row[]): DeadLetterChoice[] => rows.flatMap(({ letter }) => letter ?? []);
 
-const removalReport = ({ removed, failed, isLowerBound = false }: RemovalResult): Report => ({
+const bulkReport = ({ removed, failed, isLowerBound = false }: RemovalResult): Report => ({
   count: removed,
   isComplete: failed.length === 0,
   isExact: !isLowerBound,
