@@ -345,6 +345,8 @@ const groupLagResponse = map({
     }),
   ),
   retrying,
+  /** The answer to `place`: the part of `doneAhead` from that offset on. Brokers of 0.7.0 do not send it. */
+  doneFromPlace: optional(u53),
 });
 export type GroupLagResponse = Value<typeof groupLagResponse>;
 /** An empty topic requests all topics. */
@@ -352,7 +354,12 @@ export const groupLag = operation(91, {
   needs: { group: ['Sub', 'Get'] },
   answeredBy: 'currentLeader',
   isList: true,
-  request: map({ group: name, topic: name }),
+  request: map({
+    group: name,
+    topic: name,
+    /** Asks for `doneFromPlace` in place of the queues. */
+    place: optional(map({ queueId: u16, offset: boundaryOffset })),
+  }),
   response: groupLagResponse,
 });
 
