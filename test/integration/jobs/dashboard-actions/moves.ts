@@ -10,7 +10,7 @@ const LATER = ['finished'] as const;
 
 export async function moveGroup(scene: Scene): Promise<void> {
   const { prng } = scene;
-  const isStream = prng.chance(0.65);
+  const isStream = prng.chance(0.5);
   const isFiltered = prng.chance(0.25);
   const jobs = new Jobs(scene, { topics: [TOPIC], isStream, ...(isFiltered && { tag: prng.pick(TAGS) }) });
   const times = await fill(scene, jobs);
@@ -66,7 +66,7 @@ const without = (jobs: readonly Job[], others: readonly Job[]): string[] =>
 async function fill(scene: Scene, jobs: Jobs): Promise<number[]> {
   const { prng } = scene;
   await jobs.create();
-  const fates = prng.chance(0.5) ? ([...FATES, 'retrying'] as const) : FATES;
+  const fates = prng.chance(0.5) ? ([...FATES, 'retrying', 'retrying'] as const) : FATES;
   const read = prng.between(0, 2);
   const times: number[] = [];
   for (let round = 0; round < 4; round++) {
