@@ -34,7 +34,9 @@ export async function actOnList(scene: Scene): Promise<void> {
   const { report, isRepeated } = await scene.confirm(dialog, changesOf(scene, jobs, announced));
 
   // A job that has run since is not the row that the dialog has counted, even if it has died again.
-  const due = announced.filter((job) => job.deliveries === counted.get(job)?.deliveries);
+  // But the dialog of a single row names its job, which stays the same while it is retried.
+  const isNamed = (job: Job): boolean => dialog?.namesJob === true && job.state === 'retrying';
+  const due = announced.filter((job) => job.deliveries === counted.get(job)?.deliveries || isNamed(job));
   const affected = await differences(scene, jobs, topics);
   const wrong = affected.filter(({ job, found }) => !due.includes(job) || found !== action.becomes);
   expect(wrong.map(describe), 'changes that the dialog did not announce').toEqual([]);
@@ -145,9 +147,17 @@ async function clickEntry(scene: Scene, whole: Selection): Promise<Selection> {
   expect(shown.length, 'the rows of an entry').toBe(entry.count);
   if (!isError) return { view, selected: whole.selected.filter(({ worker }) => worker === entry.text) };
 
-  // Errors that differ in a number may be one entry or several. Different kinds never are one.
   const listed = reachable.filter(({ body }) => shown.includes(body));
-  expect(new Set(listed.map(({ errorKind }) => errorKind)).size, 'the kinds of error in an entry').toBe(1);
+  const kinds = new Set(listed.map(({ errorKind }) => errorKind));
+  if (kinds.size > 1) {
+    // A word that only one job has cannot be told from an id, and the entry shows a gap for it.
+    const ofKinds = reachable.filter(({ errorKind }) => kinds.has(errorKind));
+    expect(ofKinds.length, 'the jobs of different kinds of error in one entry').toBe(kinds.size);
+    expect(entry.text).toContain('…');
+    return { view, selected: listed };
+  }
+
+  // Errors that differ in a number may be one entry or several.
   const [{ error, errorKind }] = listed as [Job];
   const number = /\d{4}/.exec(error)?.[0] ?? '';
   const isMeant = (job: Job) => (entry.text.includes(number) ? job.error === error : job.errorKind === errorKind);

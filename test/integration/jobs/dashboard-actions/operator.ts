@@ -63,6 +63,8 @@ export interface Dialog<R extends Report = Report> {
 
 export interface CountedDialog extends Dialog {
   readonly count: number;
+  /** It names one job by its id. */
+  readonly namesJob?: true;
   /** It says that this row cannot take part. */
   excludes?(row: Row): boolean;
 }
@@ -168,7 +170,7 @@ export class Operator {
   }
 
   onJob(act: 'runJob' | 'removeJob', { msgId }: Row): CountedDialog {
-    return { count: 1, ...this.#single(act, { ...QUEUE, msgId }) };
+    return { count: 1, namesJob: true, ...this.#single(act, { ...QUEUE, msgId }) };
   }
 
   move(move: Move): Promise<MoveDialog | null> {
