@@ -8,8 +8,12 @@ import { visibleEvidence } from './diagnosis/evidence.ts';
 import { ProblemAges } from './diagnosis/problems.ts';
 import { Backlogs } from './readings/backlogs.ts';
 import type { Dated } from './readings/cached.ts';
-import { Lists } from './readings/lists.ts';
+import { soon } from './readings/cached.ts';
+import { Lists, type Topics } from './readings/lists.ts';
 import { failedGroups } from './refusal.ts';
+
+/** A page waits no longer for a new list of topics, such as while a broker group is down. */
+const TOPICS_MS = 300;
 
 /**
  * What the person in front of the page may see and do. The brokers refuse what the user's own permissions don't allow.
@@ -56,10 +60,18 @@ export function answerOf(
 }
 
 /** The diagnosis, with the evidence that the viewer may see. */
-export async function diagnosisOf({ lists, viewer }: Sources): Promise<ClusterDiagnosis> {
-  const { value } = await lists.diagnosis.get();
-  const topics = value.refusals.some(({ code }) => code === 'TOPIC_NOT_FOUND')
-    ? (await lists.topics.get()).value.topics
-    : new Map();
-  return { ...value, ...visibleEvidence(value, viewer.isReadOnly, topics) };
+export async function diagnosisOf(sources: Sources): Promise<ClusterDiagnosis> {
+  const { value, atMs } = await sources.lists.diagnosis.get();
+  const missedAtMs = value.refusals.flatMap(({ code, agoMs, forMs = agoMs }) =>
+    code === 'TOPIC_NOT_FOUND' ? atMs - forMs : [],
+  );
+  const topics = missedAtMs.length === 0 ? new Map() : await topicsSince(sources, Math.max(...missedAtMs));
+  return { ...value, ...visibleEvidence(value, sources.viewer.isReadOnly, topics) };
+}
+
+/** A list from before a program has missed a topic lacks it, although the program may have created it then. */
+async function topicsSince({ cluster, lists }: Sources, sinceMs: number): Promise<Topics['topics']> {
+  const known = await lists.topics.get();
+  const list = known.atMs > sinceMs ? known : await soon(cluster.clock, lists.topics.fresh(), TOPICS_MS, known);
+  return list.value.topics;
 }

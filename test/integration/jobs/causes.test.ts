@@ -105,6 +105,29 @@ test('a queue whose jobs have all died is not healthy until it finishes one, or 
     expect(await operator.explain()).toBe('Healthy: null');
   }));
 
+test('the look for a topic before its creation is no cause, also while the list of topics is older', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const sources = operatorOf(cluster).sources();
+    await sources.lists.topics.get();
+    await cluster.sleep(100);
+    const app = cluster.client();
+    await app
+      .producer()
+      .send({ topic: 'mails', body: 'early' })
+      .catch(() => {});
+    await app
+      .producer()
+      .send({ topic: 'typo', body: 'lost' })
+      .catch(() => {});
+    await app.jobs('mails').create({ queues: 1 });
+    await app.jobs('mails').add('x');
+
+    const { cause } = await groupPage(sources, query({ group: 'mails' }));
+    expect(cause ?? '').not.toContain('TOPIC_NOT_FOUND');
+    await cluster.sleep(11_000);
+    expect((await overviewPage(sources)).refusals).toMatchObject([{ code: 'TOPIC_NOT_FOUND', topic: 'typo' }]);
+  }));
+
 test('one job is not blamed if workers die with several', () =>
   simulate(1, ['a'], async (cluster) => {
     const app = cluster.client();
