@@ -125,7 +125,7 @@ export async function overviewPage(sources: Sources, query?: Query): Promise<Ove
       `${counted(brokerGroups.length, 'broker group')} with a leader`,
       `${counted(replicas.length, 'replica')}, none behind`,
       `${read === all.length ? '' : `${read} of `}${counted(all.length, 'consumer group')} not behind for more than ${LIMITS.oldestMs / 60_000} min`,
-      `no new dead letters in ${LIMITS.recentMs / 60_000} min`,
+      noDeathsText(all.filter(({ group, deadLetters }) => deadLetters > 0 && !deaths.has(group)).length),
     ],
     advice: adviceOf(diagnosis, judged, behind.toWatch, listed),
     ...behind,
@@ -153,6 +153,12 @@ function adviceOf(
     ...resultAdvice(diagnosis),
     ...unreadAdvice(diagnosis.unreadTopics),
   ];
+}
+
+function noDeathsText(unchecked: number): string {
+  const rest =
+    unchecked === 0 ? '' : `, but ${counted(unchecked, 'consumer group is', 'consumer groups are')} not checked`;
+  return `no new dead letters in ${LIMITS.recentMs / 60_000} min${rest}`;
 }
 
 function storageFindings(diagnosis: ClusterDiagnosis): Finding[] {

@@ -10,14 +10,18 @@ const MAX_GROUPS = 200;
 export interface RecentFailures {
   /** Failed messages that were delivered again. A message counts each time. */
   readonly retries: ReadonlyMap<string, number>;
-  /** Messages that became dead letters. */
+  /** Messages that became dead letters. It lacks the groups that have none now, or were not looked at. */
   readonly deaths: ReadonlyMap<string, number>;
 }
 
 export async function recentFailures(cluster: Cluster, groups: readonly GroupState[]): Promise<RecentFailures> {
   const [retries, deaths] = await Promise.all([
     recentRows(cluster, groups, retryTopicOf),
-    recentRows(cluster, groups, dlqTopicOf),
+    recentRows(
+      cluster,
+      groups.filter(({ deadLetters }) => deadLetters > 0),
+      dlqTopicOf,
+    ),
   ]);
   return { retries, deaths };
 }

@@ -1,4 +1,4 @@
-import { beforeEach, describe, expect, test } from 'vitest';
+import { beforeEach, describe, expect, test, vi } from 'vitest';
 import { DEFAULT_TOPIC, planCreate } from '../../../src/client/admin/topics/topic-plan.ts';
 import { answerPage } from '../../../src/dashboard/answers/dispatch.ts';
 import { sendsOf } from '../../../src/dashboard/answers/overview.ts';
@@ -195,6 +195,15 @@ test('a search for names says that there are more than it lists', async () => {
 test('the overview counts the problems of a kind that it does not list', async () => {
   cluster.views = Array.from({ length: 53 }, (_, at) => ({ ...replica(`g${at}`, 1), status: null }));
   expect(await page('overview')).toMatchObject({ problems: { length: 50 }, unlisted: 3 });
+});
+
+test('the overview does not call dead letters checked that it has not looked at', async () => {
+  const list = await sources.lists.groups.get();
+  const groups = new Map([...list.value.groups].map(([name, group]) => [name, { ...group, deadLetters: 1 }]));
+  vi.spyOn(sources.lists.groups, 'get').mockResolvedValue({ ...list, value: { ...list.value, groups } });
+  expect((await page<OverviewPage>('overview')).checked.at(-1)).toBe(
+    'no new dead letters in 10 min, but 2 consumer groups are not checked',
+  );
 });
 
 test('the overview has the sizes of the fullest disk', async () => {
