@@ -47,6 +47,8 @@ export interface MessageRow extends MessagePlace {
    * release.
    */
   readonly jobs?: readonly JobState[];
+  /** One of these two lists has reached its limit. */
+  readonly mayHaveMoreGroups?: true;
 }
 
 /** Where the search looked, for the text of an empty result. */
@@ -92,6 +94,8 @@ export interface MessagePage extends PageBase {
   readonly jobs?: { readonly groups: readonly JobState[]; readonly hasMore: boolean };
   /** Set if it is a job: its queue, and its attempts that ended in a retry, newest first. */
   readonly job?: { readonly group: string; readonly failures: readonly JobFailure[] };
+  /** A replay has stored the job again. Its state goes by its id, and so may be that of the newer copy. */
+  readonly newerCopy?: MessagePlace;
   readonly bornMs: number;
   /** Missing: the message never expires. */
   readonly expiresMs?: number;

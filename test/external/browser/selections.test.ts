@@ -240,6 +240,8 @@ test('a dead letter is found by its keys, and its original is the unedited one',
   await site.page.getByRole('link', { name: 'Show the original' }).click();
   await site.page.getByRole('heading', { name: 'Dead letter', exact: true }).waitFor({ state: 'detached' });
   await expect.poll(() => site.page.locator('pre.body').allInnerTexts(), PATIENT).toContain('no address');
+  await site.page.getByRole('link', { name: 'Show the newer copy' }).waitFor();
+  expect(await site.page.getByRole('button', { name: /^Remove/ }).count()).toBe(0);
   await takePicture(site.page, 'letter-original');
 });
 

@@ -7,7 +7,7 @@ import { DownloadButton } from '../actions/download.ts';
 import { JobButtons } from '../actions/jobs.ts';
 import { addressOf } from '../address.ts';
 import { type Facts, FactsAndContent, Preformatted } from '../content.ts';
-import { Head, Name, Panel, Time, TimeTitle } from '../elements.ts';
+import { Head, Link, Name, Panel, Time, TimeTitle } from '../elements.ts';
 import { type Column, Table } from '../list.ts';
 import { goTo } from '../navigation.ts';
 import { Progress } from '../progress.ts';
@@ -52,6 +52,13 @@ export function JobView(props: JobProps): JSX.Element {
       h(DownloadButton, { label: 'Download', path: 'body', query: place.query, fileName: msgId }),
       h(Acts, props),
     ),
+    answer.newerCopy !== undefined &&
+      h(
+        'div',
+        { class: 'strip' },
+        h('span', null, 'This job was stored again, such as by a replay. The state may be that of the newer copy.'),
+        h(Link, { path: ['message'], query: { ...answer.newerCopy, group } }, 'Show the newer copy'),
+      ),
     h(
       'div',
       { class: 'strip calm' },
@@ -116,6 +123,8 @@ function Acts({
       { class: 'button', href: addressOf(['dead-letters', group, letter.brokerName, String(letter.offset)]) },
       'Edit or replay',
     );
+  // The buttons go by the id, and would act on a copy that this page does not show.
+  if (answer.newerCopy !== undefined) return null;
   if (state !== 'waiting' && state !== 'retrying' && state !== 'delayed' && state !== 'inProgress') return null;
   const job = { ...message, reason: reason ?? null, dueMs: dueAtMs ?? null };
   return h(JobButtons, {

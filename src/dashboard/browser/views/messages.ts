@@ -157,14 +157,13 @@ function whyNothing(query: Readonly<Record<string, string>>): string {
 function Consumers({ row }: { readonly row: MessageRow }): JSX.Element {
   const states = statesOf(row.jobs ?? [], row.consumers);
   const rest = states.length - SHOWN_GROUPS;
+  const restText = `${row.mayHaveMoreGroups ? 'at least ' : ''}${counted(rest, 'more group')}`;
   return h(
     'ul',
     { class: 'states' },
     states
       .slice(0, SHOWN_GROUPS)
       .map(({ group, state }) => h('li', { key: group }, h(NameLink, { page: 'groups', name: group }), ': ', state)),
-    rest > 0
-      ? h('li', null, h(Link, { path: ['message'], query: { ...placeOf(row) } }, counted(rest, 'more group')))
-      : null,
+    rest > 0 ? h('li', null, h(Link, { path: ['message'], query: { ...placeOf(row) } }, restText)) : null,
   );
 }
