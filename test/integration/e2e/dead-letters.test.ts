@@ -132,6 +132,16 @@ describe('dead letters', () => {
     await consumer.close();
   });
 
+  test('`dlq show` prints the deduplication key', async () => {
+    await cluster.createTopic('dead-key', 1);
+    const jobs = client.jobs('dead-key');
+    const worker = await jobs.work(() => Promise.reject(new Error('no')), { maxAttempts: 1, onError: () => {} });
+    const { msgId } = await jobs.add('x', { dedupKey: 'invoice-7' });
+    await jobs.idle();
+    await worker.close();
+    expect((await cluster.cli('dlq', 'show', 'dead-key', msgId)).stdout).toMatch(/dedup key:? +invoice-7/);
+  });
+
   test('a message that cannot be decoded is a dead letter at once, and stops nobody; replayed with properties it can be read', async () => {
     const [queue] = await cluster.createTopic('dead-bytes', 1);
     // A broken client may store such a message: a property exceeds the region of the properties.
