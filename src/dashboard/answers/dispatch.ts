@@ -118,7 +118,8 @@ export async function answerAction(sources: Sources, given: unknown): Promise<Ac
   }
 
   const run = () => runAction(sources, act as ActionName, fields);
-  return requestId === undefined ? run() : sources.recentActions.once(body, run);
+  // A preview changes nothing, and its answer may have thousands of rows.
+  return requestId === undefined || act.startsWith('preview') ? run() : sources.recentActions.once(body, run);
 }
 
 function runAction<A extends ActionName>(sources: Sources, act: A, fields: object): Promise<Actions[A]['answer']> {

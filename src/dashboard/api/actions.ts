@@ -105,6 +105,8 @@ export interface ResetPreview {
   readonly skips: number;
   /** The group's filter; null = none is known. Unless it `isCounted`, the numbers include what does not match. */
   readonly filter: { readonly text: string; readonly isCounted: boolean } | null;
+  /** The brokers learn a filter from the consumers that use it, and the group has none now. */
+  readonly isFilterUnknown?: true;
   /** Failed messages of a stream that come again wherever its offsets are; null = they could not be counted. */
   readonly retrying: number | null;
   readonly members: number;

@@ -51,12 +51,11 @@ function othersText({ members }: ResetPreview, hasJobs: boolean, isSkip: boolean
   return `Its ${members === 1 ? 'member continues' : `${counted(members, 'member')} continue`} at the new place.`;
 }
 
-function filterText({ filter, members }: ResetPreview, hasJobs: boolean): string | null {
-  // The brokers learn a filter from the consumers that use it.
-  if (filter === null)
-    return members > 0 || hasJobs ? null : 'If its consumers have a filter, fewer messages may match.';
-
+function filterText({ filter, isFilterUnknown }: ResetPreview, hasJobs: boolean): string | null {
   const noun = hasJobs ? 'job' : 'message';
+  if (isFilterUnknown) return `If its ${hasJobs ? 'workers' : 'consumers'} have a filter, fewer ${noun}s may match.`;
+  if (filter === null) return null;
+
   return filter.isCounted
     ? `These numbers count only the ${noun}s that match its filter: ${filter.text}.`
     : `These numbers include the ${noun}s that do not match its filter: ${filter.text}.`;

@@ -51,7 +51,7 @@ function SkipOneDialog({ group, message, onClose, refresh, notify }: SkipOneProp
   const isNext = move?.to === offset + 1 && (move.from === null || move.from <= offset) && (move.skips ?? 0) <= 1;
   const skip = (): void =>
     run('skipMessage', { group, topic, brokerName, queueId, offset }, (result) => {
-      const done = `${counted(result.moved, 'message')} skipped at offset ${formatCount(offset)} of ${brokerName}/${queueId}`;
+      const done = `${counted(result.moved, 'message')} skipped at offset ${formatCount(offset)} of ${brokerName}/${queueId}. An attempt that was running may still succeed`;
       notify(resetNotice({ group, topic, notify, refresh }, result, done));
       refresh();
       onClose();
