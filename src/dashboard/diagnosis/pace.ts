@@ -39,7 +39,7 @@ export interface Workload {
   /** Age of its oldest message. */
   readonly oldestMs: number;
   /** null: the group does not pop. */
-  readonly pop: PopCounts | null;
+  readonly pop: (PopCounts & { readonly consumers?: readonly unknown[] }) | null;
 }
 
 /** The messages that wait for a free handler. It is 0 while they are young: some messages are always on their way. */
@@ -59,6 +59,8 @@ export function paceOf(histories: Histories, workload: Workload): GroupPace | nu
   const isPopping = workload.pop !== null;
   // The oldest message may be a retry or a long job. Less than a second of work behind it is no backlog.
   const backlog = backlogOf(workload) < finishedPerS ? 0 : backlogOf(workload);
+  // Removed jobs count as finished, but without workers that rate does not go on.
+  const isDeserted = workload.pop?.consumers?.length === 0;
   return {
     overMs: window.length * HISTORY_STEP_MS,
     arrivedPerS,
@@ -66,7 +68,7 @@ export function paceOf(histories: Histories, workload: Workload): GroupPace | nu
     handlingMs: isPopping ? handlingOf(window) : null,
     waitMs: isPopping ? popWaitOf(window) : streamWaitOf(window),
     backlog,
-    goneInMs: goneInMs(backlog, arrivedPerS, finishedPerS),
+    goneInMs: goneInMs(backlog, arrivedPerS, isDeserted ? 0 : finishedPerS),
   };
 }
 

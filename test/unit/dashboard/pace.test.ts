@@ -3,6 +3,8 @@ import { beforeEach, describe, expect, test } from 'vitest';
 import { answerPage } from '../../../src/dashboard/answers/dispatch.ts';
 import { overviewPage } from '../../../src/dashboard/answers/overview.ts';
 import type { GroupPage } from '../../../src/dashboard/api/groups.ts';
+import { paceOf } from '../../../src/dashboard/diagnosis/pace.ts';
+import { askHistory } from '../../../src/dashboard/readings/recent-plot.ts';
 import { sourcesOf } from '../../../src/dashboard/sources.ts';
 import { causeWithCommand } from '../../../src/dashboard/texts/health-texts.ts';
 import { HISTORY_STEP_MS } from '../../../src/protocol/operations/history.ts';
@@ -117,6 +119,18 @@ describe('workers', () => {
     expect([pace, trend]).toMatchObject([{ arrivedPerS: 0, backlog: 480 }, 'falling']);
     expect(pace?.goneInMs).toBeCloseTo(600_000, -1);
     expect(cause).toMatch(/The queue is catching up: at this rate, the backlog is gone in (9|10) min\.$/);
+  });
+
+  test('that are gone promise no end of the backlog, whatever has ended lately', async () => {
+    await cluster.commit('g', 'jobs', 'a', 0, 0);
+    await pass(30);
+    send(512);
+    await work(35, 5, 0);
+    const histories = await askHistory(cluster.port(), { group: 'g' });
+    const goneWith = (consumers: string[]) =>
+      paceOf(histories, { lag: 480, oldestMs: 600_000, pop: { waiting: 480, inProgress: 0, retrying: 0, consumers } })
+        ?.goneInMs;
+    expect([goneWith(['worker']), goneWith([])]).toEqual([expect.any(Number), null]);
   });
 
   test('add up over broker groups, and have no pace while one of these is away', async () => {
