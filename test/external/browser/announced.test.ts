@@ -55,7 +55,9 @@ test('queues are added with Enter; a skip counts their messages, and Restore bri
 
   await site.open('topics/parcels');
   await site.press('Add queues…');
-  const field = site.page.getByLabel('New number of queues');
+  const field = site.page.getByLabel('New number of queues in each broker group: 3 to');
+  await field.fill('70000');
+  expect(await site.page.getByRole('button', { name: 'Add queues', exact: true }).isDisabled()).toBe(true);
   await field.fill('2');
   await field.press('Enter');
   await field.fill('4');

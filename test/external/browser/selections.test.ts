@@ -235,6 +235,7 @@ test('a dead letter is found by its keys, and its original is the unedited one',
   await site.press('Edit and replay…');
   await site.page.getByRole('textbox', { name: 'Body' }).fill('edited');
   await site.press('Continue');
+  await shown('The copy has no deduplication key');
   await site.press('Replay 1 dead letter');
   await shown('1 dead letter replayed.');
   await site.page.getByRole('link', { name: 'Show the original' }).click();

@@ -56,6 +56,7 @@ export function ReplayDialog({
         retry && replays > 0 ? [] : { brokerName, offset, replays },
       )
     : null;
+  const losesKeys = !retry && (!isTicked(letters) || letters.some(({ dedupKey }) => dedupKey !== null));
   const newTopic = changes?.topic === undefined ? {} : { topic: changes.topic };
   const choice =
     chosen === null ? { filter: { ...letters, ...(retry && { notReplayed: true }) } } : { letters: chosen };
@@ -108,6 +109,7 @@ export function ReplayDialog({
       ? check('Also if it was replayed before, or its key is taken or has moved', isRepeating, setIsRepeating)
       : null,
     edited.length === 0 ? null : h('p', null, `It is sent with your changes to: ${edited.join(', ')}.`),
+    losesKeys ? h('p', null, 'The copy has no deduplication key, so it does not hold back a duplicate.') : null,
     plan !== null && plan.count > MANY
       ? h(
           'label',

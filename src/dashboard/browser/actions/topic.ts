@@ -2,12 +2,16 @@ import { h, type JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { counted } from '../../../base/counted.ts';
 import type { DeletePreview, TopicGroupRow } from '../../api/actions.ts';
+import { formatCount } from '../../texts/format.ts';
 import { Dialog, Failed, useAction, usePreview } from '../dialog.ts';
 import { Name } from '../elements.ts';
 import { Table } from '../list.ts';
 import { goTo } from '../navigation.ts';
 import type { Notice } from '../view.ts';
 import { READERS } from '../views/readers.ts';
+
+/** In one broker group. The brokers' settings may allow fewer. */
+const MAX_QUEUES = 0xffff;
 
 interface CreateProps {
   readonly onClose: () => void;
@@ -102,7 +106,8 @@ export function AddQueuesDialog({
   const [typed, setTyped] = useState('');
   const { isRunning, error, run } = useAction();
   const count = countIn(typed);
-  const added = count * brokerGroups - queues;
+  const least = Math.floor(queues / brokerGroups) + 1;
+  const added = count > MAX_QUEUES ? 0 : count * brokerGroups - queues;
   const add = (): void =>
     run('addQueues', { topic, queues: count }, ({ message }) => {
       notify({ text: message, severity: 'good' });
@@ -130,7 +135,7 @@ export function AddQueuesDialog({
     h(
       'label',
       { class: 'field' },
-      'New number of queues in each broker group',
+      `New number of queues in each broker group: ${formatCount(least)} to ${formatCount(MAX_QUEUES)}`,
       h('input', { value: typed, inputMode: 'numeric', onInput: (event: Event) => setTyped(textIn(event)) }),
     ),
     h(Failed, { error }),
