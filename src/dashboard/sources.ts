@@ -7,8 +7,7 @@ import type { ClusterDiagnosis } from './diagnosis/diagnosis.ts';
 import { visibleEvidence } from './diagnosis/evidence.ts';
 import { ProblemAges } from './diagnosis/problems.ts';
 import { Backlogs } from './readings/backlogs.ts';
-import type { Dated } from './readings/cached.ts';
-import { soon } from './readings/cached.ts';
+import { type Dated, soon } from './readings/cached.ts';
 import { Lists, type Topics } from './readings/lists.ts';
 import { failedGroups } from './refusal.ts';
 
