@@ -286,6 +286,8 @@ describe('storage', () => {
   test('retention by time: segments older than the bound go, at all replicas alike', async () => {
     if (sent === 0) await fill(40);
     const before = await client.pullConsumer().range(queue);
+    // It also gets the first entries after the jump, so it is as young as they are.
+    const lastSegment = Math.floor(((await cluster.settled()) - 1) / SEGMENT_BYTES) * SEGMENT_BYTES;
     await Promise.all([1, 2, 3].map((replicaId) => cluster.local.stopReplica(replicaId)));
     const { NODE_OPTIONS } = process.env;
     process.env['NODE_OPTIONS'] = `--import=${join(import.meta.dirname, 'shifted-clock.ts')}`;
@@ -301,15 +303,8 @@ describe('storage', () => {
     await until(
       'every replica has cut its log',
       async () => {
-        // The log's start may also differ from `before` because of an earlier truncation by size, so check the queue's
-        // range too.
-        const { minOffset } = await client.pullConsumer().range(queue);
         const all = await Promise.all([1, 2, 3].map((replicaId) => cluster.status(replicaId)));
-        const starts = new Set(all.map(({ startPosition }) => startPosition));
-        const isShort = all.every(
-          ({ startPosition, endPosition }) => (endPosition as number) - (startPosition as number) <= SEGMENT_BYTES,
-        );
-        return minOffset > before.minOffset && starts.size === 1 && isShort;
+        return all.every(({ startPosition }) => startPosition === lastSegment + SEGMENT_HEADER_BYTES);
       },
       CUT_TIMEOUT_MS,
     );
@@ -318,12 +313,5 @@ describe('storage', () => {
     expect(after.maxOffset).toBe(sent);
     expect((await drain(client, queue)).map(numberOf)).toEqual(dense(sent - after.minOffset, after.minOffset));
     expect(texts(await drain(client, small)).at(-1)).toBe('four');
-    // Only the active segment remains.
-    const leader = await cluster.local.waitLeader();
-    const { startPosition, endPosition } = (await cluster.status(leader)) as {
-      startPosition: number;
-      endPosition: number;
-    };
-    expect(endPosition - startPosition).toBeLessThanOrEqual(SEGMENT_BYTES);
   }, 90_000);
 });
