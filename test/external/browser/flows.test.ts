@@ -135,5 +135,9 @@ test('a hanging job has a bar, and a button that ends it', PATIENT, async () => 
   await page.getByRole('button', { name: 'End 1 job' }).click();
   await aborted.promise;
   await page.goto(`${origin}/#/job?id=${mailId}`);
-  await row('report-7').getByText('skipped', { exact: true }).waitFor();
+  const removed = page.getByRole('row').filter({ hasText: 'it was removed' });
+  await removed.getByText('skipped', { exact: true }).waitFor();
+  expect(await removed.getByRole('cell').first().innerText()).toBe('7');
+  // Its key and its body went with it.
+  expect(await removed.innerText()).not.toMatch(/report-7|customer/);
 });
