@@ -118,7 +118,7 @@ describe('two sites of two broker groups with their archive in S3', { timeout: T
     // A stop uploads everything, and the next run nothing.
     const { basePort } = sites['east'] as LocalCluster;
     await sites['east']?.stop();
-    const east = await start('east', { archiveUrl: '' }, basePort);
+    const east = await start('east', { archiveUrl: '', standbyOf: 'none' }, basePort);
     await send('7', '8', '9');
     await producer.send({ topic: 'orders', body: 'lost with its delay', delayMs: 3_600_000 });
     await east.kill();
