@@ -38,6 +38,13 @@ test('the brokers name the other site, and may ask the admin ports of their own'
   });
 });
 
+test('a site that has given up the other one says so to its brokers, and needs no archive', async () => {
+  const sets = (await chartObjects('--set standby.of=none')).filter(isStatefulSet);
+  expect(sets.map(({ spec }) => variablesOf(spec.template.spec.containers[0])['LEDGERMQ_STANDBY_OF'])).toEqual([
+    'none',
+  ]);
+});
+
 test.each(['Job', 'Pod'] as const)("the %s gets the admin ports and their token, but not the archive's key", (kind) => {
   const { containers, volumes } = podOf(kind);
   const urls = (set: string) => [0, 1, 2].map((pod) => `https://${set}-${pod}.${set}.ledgermq.svc:7462`);
