@@ -150,6 +150,17 @@ describe('a segment that ends early', () => {
     expect([await world.disk.exists(spare), test.log.reusedBytes]).toEqual([false, 0]);
   });
 
+  test('is deleted at once if the log has filled no segment lately', async () => {
+    const world = newDisk();
+    const test = await open(world);
+    await add(test, 'erased');
+    await sleep(world.clock, 2 * SPARE_MS);
+
+    await test.log.trimTo(await beginSegment(test));
+    expect(await world.disk.exists(`/spare/${segmentName(0)}`)).toBe(false);
+    expect(filesWith(world, 'erased')).toEqual([]);
+  });
+
   test('leaves no deleted messages in reused files', async () => {
     const world = newDisk();
     await beginSegment(await reusingLog(world));
