@@ -191,6 +191,48 @@ test('a parcel that another change overtakes follows its keys further', () =>
     expect(stream.placesOf('reminder')).toEqual(stream.placesOf('after'));
   }));
 
+test('a parcel that arrives during a seal outdates all earlier walks, because the record may come before its jobs', () =>
+  inLab(async (lab) => {
+    const stream = await streamIn(lab, ['b']);
+    await stream.send('reminder', { delayMs: 5_000 });
+
+    const packed = Promise.withResolvers<void>();
+    const sealed = Promise.withResolvers<void>();
+    const stored = Promise.withResolvers<void>();
+    const holds: number[] = [];
+    const noteHold = async () => {
+      const { body } = await lab.port.askLeader('a', Op.moveStatus, { topic: 's' }, 5_000);
+      holds.push(body.delayed?.hold ?? 0);
+    };
+
+    const carrying: GroupPort['askLeader'] = async (brokerName, op, body, ...rest) => {
+      const ask = () => lab.port.askLeader(brokerName, op, body, ...rest);
+      if (op !== Op.moveJobsIn || !('number' in body) || body.number === 0 || holds.length > 0) return ask();
+
+      packed.resolve();
+      await sealed.promise;
+      await noteHold();
+      return ask().finally(() => noteHold().then(() => stored.resolve()));
+    };
+    const growing: GroupPort['askLeader'] = async (brokerName, op, ...rest) => {
+      if (op === Op.topicPut) {
+        sealed.resolve();
+        await stored.promise;
+      }
+      return lab.port.askLeader(brokerName, op, ...rest);
+    };
+    await Promise.all([
+      new TopicAdmin({ ...lab.port, askLeader: carrying }).update('s', { queues: 2 }, ['a']),
+      packed.promise.then(() => new TopicAdmin({ ...lab.port, askLeader: growing }).update('s', { queues: 5 })),
+    ]);
+    expect(holds[1]).toBeGreaterThan(holds[0] as number);
+
+    await stream.reach('reminder');
+    await stream.send('after');
+    await stream.reach('after');
+    expect(stream.placesOf('reminder')).toEqual(stream.placesOf('after'));
+  }));
+
 test.each(['moveStatus', 'moveJobsOut', 'moveSettle'] as const)(
   'a change has succeeded if its topic is deleted before %s',
   (step) =>
