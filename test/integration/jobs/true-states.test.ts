@@ -207,6 +207,42 @@ describe.each(Object.entries(LIVES))('a job that %s', (_, life) => {
   );
 });
 
+describe('a dead letter that was retried', () => {
+  const job = { keys: ['customer'], dedupKey: 'ann', dedupUntil: 'finished' } as const;
+  const replace = ({ queue }: Scene) => queue.add('new', { ...job, replace: true });
+  const purge = ({ client }: Scene) => client.admin().purgeDeadLetters('hooks');
+
+  test.each([
+    ['once', dieAndRetry],
+    ['twice', (scene: Scene) => dieAndRetry(scene).then(() => dieAndRetry(scene))],
+    ['and purged', (scene: Scene) => dieAndRetry(scene).then(() => purge(scene))],
+  ])('%s cannot be read after a new job has replaced it', (_, live) =>
+    inQueue(async (scene) => {
+      const { msgId } = await scene.queue.add('old', job);
+      await live(scene);
+      await replace(scene);
+
+      expect((await scene.queue.state(msgId))?.state).toBe('removed');
+      expect(await readable(scene, [msgId])).toEqual(['new']);
+    }),
+  );
+
+  test('keeps its letter if it runs while a new job takes its key', () =>
+    inQueue(async (scene) => {
+      const { client, queue } = scene;
+      const { msgId } = await queue.add('old', job);
+      await dieAndRetry(scene);
+      await queue.work((running) => (running.text() === 'old' ? replace(scene) : undefined));
+      await queue.idle();
+
+      expect((await queue.state(msgId))?.state).toBe('finished');
+      const letter = await client
+        .admin()
+        .message({ topic: dlqTopicOf('hooks'), brokerName: 'a', queueId: 0, offset: 0 });
+      expect(letter.text()).toBe('old');
+    }));
+});
+
 test('a removed job does not show its progress', () =>
   inQueue(async ({ queue }) => {
     const added = await queue.add('export');
