@@ -263,9 +263,22 @@ test('a job that was removed before its group has an offset cannot be read', () 
     const admin = scene.client.admin();
     const { msgId } = await scene.client.producer().send({ topic: 'hooks', body: 'ann', keys: ['customer'] });
     await admin.limitGroup('hooks', 'hooks', { concurrency: 1 });
+    await admin.resetOffsets('other', 'hooks', 'first');
+    await admin.deleteGroup('other');
 
     expect(await admin.removeJob('hooks', 'hooks', msgId)).toBe(true);
     expect(await readable(scene, [msgId])).toEqual([]);
+  }));
+
+test('a job of an unread topic is removed only after a registration, or retention would keep it for good', () =>
+  inQueue(async ({ client, queue }) => {
+    const admin = client.admin();
+    const { msgId } = await client.producer().send({ topic: 'hooks', body: 'ann' });
+    await admin.limitGroup('hooks', 'hooks', { concurrency: 1 });
+    await expect(admin.removeJob('hooks', 'hooks', msgId)).rejects.toThrow('topic create hooks --workers hooks');
+
+    await queue.register();
+    expect(await queue.remove(msgId)).toBe(true);
   }));
 
 test('a removed job stays readable while another group has it, but not through its own queue', () =>
