@@ -161,6 +161,19 @@ describe('a segment that ends early', () => {
     expect(filesWith(world, 'erased')).toEqual([]);
   });
 
+  test('does not stop the reuse of files once the log is busy again', async () => {
+    const world = newDisk();
+    const test = await open(world);
+    await add(test, 'job');
+    await sleep(world.clock, 2 * SPARE_MS);
+    await beginSegment(test);
+
+    await fillTo(test, 4 * SEGMENT_BYTES, 'job');
+    await test.log.trimTo(4 * SEGMENT_BYTES);
+    await fillTo(test, 7 * SEGMENT_BYTES, 'job');
+    expect(test.log.reusedBytes).toBeGreaterThan(0);
+  });
+
   test('leaves no deleted messages in reused files', async () => {
     const world = newDisk();
     await beginSegment(await reusingLog(world));
