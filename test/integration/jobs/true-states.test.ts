@@ -120,6 +120,17 @@ async function workOff({ queue }: Scene, kills: boolean): Promise<void> {
   await worker.close();
 }
 
+test('a finished job is unknown after a reset has moved back before it, and another one has skipped it', () =>
+  inQueue(async (scene) => {
+    const job = await scene.queue.add('x');
+    await workOff(scene, false);
+    await scene.client.admin().resetOffsets('hooks', 'hooks', 'first');
+    expect((await scene.queue.state(job))?.state).toBe('waiting');
+
+    await skip(scene);
+    expect((await scene.queue.state(job))?.state).toBe('unknown');
+  }));
+
 test.each([
   ['finished', (scene: Scene) => workOff(scene, false)],
   ['unknown', skip],
