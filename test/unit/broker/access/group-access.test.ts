@@ -186,6 +186,27 @@ describe('a group that reads a denied topic', () => {
     expect(await ask(Op.groupForget, { group: 'g', topic: 'payroll' })).toBe(REFUSED);
     expect(await ask(Op.groupDelete, { group: 'g', deadLetters: false })).toBe(REFUSED);
   });
+
+  test.each([
+    ['Pub', [], false],
+    ['Create,Delete', [], false],
+    ['Pub', ['Sub Group:g'], true],
+    ['Sub', [], true],
+  ])('with %s on that topic and %j, a user acts as one of its consumers: %s', async (actions, more, isAllowed) => {
+    const entries = [`${actions} Topic:payroll`, 'Sub Topic:open', 'Sub Group:*', ...more];
+    const { admin, ask } = await start(entries);
+    await ask(Op.groupJoin, { topics: ['payroll'], retries: true }, admin);
+
+    const requests: [RequestOp, object][] = [
+      [Op.groupJoin, { member: 'other', topics: ['open'], retries: true }],
+      [Op.groupHeartbeat, {}],
+      [Op.groupRelease, { queues: [] }],
+      [Op.groupUnlock, {}],
+      [Op.groupBackOff, {}],
+      [Op.groupLeave, {}],
+    ];
+    for (const [op, fields] of requests) expect((await ask(op, fields)) !== REFUSED, `${op}`).toBe(isAllowed);
+  });
 });
 
 test.each([
