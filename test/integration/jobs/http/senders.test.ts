@@ -34,6 +34,31 @@ scenario('a job replaces the one with its key, but not under an Idempotency-Key'
   expect(await take('max=9')).toMatchObject([{ body: 'last' }]);
 });
 
+scenario('a bulk with a key twice in an object stores nothing', async ({ videos, http }) => {
+  for (const [bulk, name] of [
+    ['{"jobs":[{"body":1}],"jobs":[{"body":2}]}', 'jobs'],
+    ['{"jobs":[{"body":1},{"body":2,"delayMs":60000,"delayMs":0}]}', 'jobs[1].delayMs'],
+    ['{"jobs":[{"body":{"to":[{"id":1,"\\u0069d":2}]}}]}', 'jobs[0].body.to[0].id'],
+  ] as const) {
+    const { status, json } = await http.call('POST videos/bulk', bulk);
+    expect([status, json.detail]).toEqual([400, expect.stringContaining(` ${name} twice`)]);
+  }
+
+  const alike = '{"jobs":[{"body":{"a":{"b":1},"a.b":2,"b":"\\"b\\":"}},{"body":{"a":1}}]}';
+  expect(await http.call('POST videos/bulk', alike)).toMatchObject({ status: 200 });
+  expect(await videos.counts()).toMatchObject({ waiting: 2, delayed: 0 });
+});
+
+scenario('a result or a progress with a key twice is refused, and its attempt goes on', async ({ http, take }) => {
+  await http.call('POST videos/jobs?keepResult', '1');
+  const receipt = (await take())[0]?.receipt;
+  for (const route of ['renew', 'finish']) {
+    const { status, json } = await http.call(`POST videos/attempts/${receipt}/${route}`, '{"n":1,"n":2}');
+    expect([status, json?.detail]).toEqual([400, expect.stringContaining(' n twice')]);
+  }
+  expect(await http.call(`POST videos/attempts/${receipt}/finish`, '{"n":1}')).toMatchObject({ status: 204 });
+});
+
 scenario('a bulk with one wrong job stores none', async ({ videos, http }) => {
   const wrongOptions = [
     ...[
