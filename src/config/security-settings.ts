@@ -137,12 +137,17 @@ const UNPROTECTED = {
 } as const;
 
 /** Probable mistakes in the security settings, one sentence each. */
-export function securityWarnings(settings: Modes & Files & ClientPort): string[] {
-  const { host, tlsCertFile, clientTls, adminTls } = settings;
+export function securityWarnings(settings: Modes & Files & ClientPort & { adminPasswordFile: string }): string[] {
+  const { host, tlsCertFile, clientTls, adminTls, clientAccess, adminPasswordFile } = settings;
   const warnings = missingProtection(settings).map(
     (what) => `other machines reach the client port at ${host}, ${UNPROTECTED[what]}`,
   );
   if (tlsCertFile !== '' && clientTls === 'off' && adminTls === 'off')
     warnings.push('tlsCertFile is set, but no port uses it: set clientTls or adminTls to optional or required');
+  // No refusal: the log or another broker group may have users.
+  if (clientAccess === 'enforce' && adminPasswordFile === '')
+    warnings.push(
+      'clientAccess is enforce, but adminPasswordFile is not set: only stored users can log in, and a new cluster has none. Name a file with the password of admin there',
+    );
   return warnings;
 }
