@@ -75,9 +75,11 @@ describe('from 0.7.0, under load', () => {
       await replaceInTurn(group, [3, 1], last.program, load);
       await group.lead(1);
       await group.lead(2);
-      expect(await group.json('cluster', 'upgrade')).toMatchObject({
-        groups: [{ featureLevel: EIGHTH_RELEASE.level }],
+      expect(await group.cli('cluster', 'upgrade')).toMatchObject({
+        exit: 1,
+        stderr: expect.stringContaining('replica 1 of group a, replica 3 of group a'),
       });
+      expect(await group.levels()).toEqual(IDS.map(() => EIGHTH_RELEASE.level));
       const asked = await group.cli('cluster', 'upgrade', '--level', String(EIGHTH_RELEASE.level + 1));
       expect(asked).toMatchObject({ exit: 1, stderr: expect.stringContaining('FEATURE_LEVEL') });
       await replaceInTurn(group, [1, 3], TODAYS_PROGRAM, load);
