@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import type { JobQueue, LedgerClient } from '../../../src/index.ts';
+import type { JobHandler, JobQueue, LedgerClient } from '../../../src/index.ts';
 import { type Cluster, simulate } from './cluster.ts';
 
 const HOUR_MS = 3_600_000;
@@ -61,6 +61,28 @@ describe.each([
       await sleep(SETTLED_MS);
       expect(attempts).toBe(1);
     }));
+
+  test.each<[string, JobHandler]>([
+    ['a retry', () => Promise.reject(new Error('declined'))],
+    ['giveBack()', (job) => job.giveBack(HOUR_MS)],
+    ['backOff() of a key', (job) => job.backOff(HOUR_MS, { only: 'key' })],
+  ])("the delay of %s counts from the end of a worker's attempt", (_, end) =>
+    afterSleep(async ({ mails, sleep }) => {
+      let attempts = 0;
+      const delays = { retryBackoffBaseMs: HOUR_MS, retryBackoffCapMs: HOUR_MS, retryJitter: false };
+      await mails.add('x', { orderingKey: 'k' });
+      await mails.work((job, context) => (++attempts === 1 ? end(job, context) : undefined), {
+        ordered: 'key',
+        onError() {},
+        ...delays,
+      });
+      await sleep(SETTLED_MS);
+      expect(attempts).toBe(1);
+
+      await sleep(HOUR_MS);
+      expect(attempts).toBe(2);
+    }),
+  );
 
   test('a window counts from its send', () =>
     afterSleep(async ({ mails, sleep }) => {
