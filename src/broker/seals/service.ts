@@ -77,16 +77,18 @@ export class SealService implements Deadline, Lifecycle {
 
   /**
    * The line of a key stays in its old queue, so later messages would overtake it. A message that is in no line yet may
-   * still join one.
+   * still join one. A delayed one would get its timer after the walk that brings such messages to their keys, and the
+   * state does not say whether it has a key.
    * @throws LedgerError IN_PROGRESS
    */
   #refuseKeyed(open: readonly HalfMessage[]): void {
     const { brokerName, transactions } = this.#context.state;
-    const keyed = open.find(({ keyHash }) => keyHash !== undefined);
+    const keyed = open.find(({ keyHash, dueMs }) => keyHash !== undefined || dueMs !== undefined);
     if (keyed === undefined) return;
 
     const first = transactions.lines.firstFor(keyed);
-    const cause = `transaction ${formatTransactionId({ ...first, brokerName })} of producer group ${first.producerGroup} has an ordering key, and is still open`;
+    const what = first.keyHash === undefined ? 'a delay' : 'an ordering key';
+    const cause = `transaction ${formatTransactionId({ ...first, brokerName })} of producer group ${first.producerGroup} has ${what}, and is still open`;
     throw new LedgerError('IN_PROGRESS', `${cause}: let it end, or decide it with \`ledgermq transaction\``);
   }
 

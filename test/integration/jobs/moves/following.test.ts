@@ -251,6 +251,25 @@ test.each(['moveStatus', 'moveJobsOut', 'moveSettle'] as const)(
     }),
 );
 
+test('a change is refused while the transaction of a reminder is open, whose commit would come after the walk', () =>
+  inLab(async (lab) => {
+    const stream = await streamIn(lab, ['a']);
+    const producer = lab.app.transactionProducer({ group: 'shop', checkLocalTransaction: () => 'unknown' });
+    const work = () => lab.sleep(20_000).then(() => 'commit' as const);
+    const sent = KEYS.map((orderingKey) =>
+      producer.sendInTransaction({ topic: 's', orderingKey, body: 'reminder', delayMs: 60_000 }, work),
+    );
+    await lab.sleep(500);
+
+    const first = await lab.topics.update('s', { queues: 5 }).catch((error: unknown) => error);
+    await Promise.all(sent);
+    await lab.topics.update('s', { queues: 5 });
+    await stream.send('after');
+    await Promise.all([stream.reach('after'), stream.reach('reminder')]);
+    expect(stream.placesOf('reminder')).toEqual(stream.placesOf('after'));
+    expect(first).toMatchObject({ code: 'IN_PROGRESS', message: expect.stringContaining('has a delay') });
+  }));
+
 test('a message that cannot leave stays held, and the command says why', () =>
   inLab(async (lab) => {
     const stream = await streamIn(lab, ['a']);
