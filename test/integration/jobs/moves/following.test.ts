@@ -1,5 +1,5 @@
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { StateLimits } from '../../../../src/broker/limits.ts';
+import { MAX_CANCELLABLE_MESSAGES, StateLimits } from '../../../../src/broker/limits.ts';
 import type { GroupPort } from '../../../../src/client/admin/every-group.ts';
 import { TopicAdmin } from '../../../../src/client/admin/topics/topic-admin.ts';
 import type { MessageQueue } from '../../../../src/client/message-queue.ts';
@@ -268,6 +268,23 @@ test('a change is refused while the transaction of a reminder is open, whose com
     await Promise.all([stream.reach('after'), stream.reach('reminder')]);
     expect(stream.placesOf('reminder')).toEqual(stream.placesOf('after'));
     expect(first).toMatchObject({ code: 'IN_PROGRESS', message: expect.stringContaining('has a delay') });
+  }));
+
+test('a batch of reminders is refused if it is too large to follow its key, and the largest one follows', () =>
+  inLab(async (lab) => {
+    await lab.app.admin().createTopic('s', { queues: 1 }, ['a']);
+    const producer = lab.app.producer();
+    const send = (count: number, fields: object) =>
+      producer.sendBatch(range(count).map(() => ({ topic: 's', body: 'x', delayMs: DAY_MS, ...fields })));
+
+    const orderingKey = 'a';
+    await expect(send(MAX_CANCELLABLE_MESSAGES + 1, { orderingKey })).rejects.toThrow('sendMany()');
+    await send(MAX_CANCELLABLE_MESSAGES + 1, {});
+    await send(MAX_CANCELLABLE_MESSAGES + 1, { orderingKey, queue: { topic: 's', brokerName: 'a', queueId: 0 } });
+    await send(MAX_CANCELLABLE_MESSAGES, { orderingKey });
+
+    await lab.topics.update('s', { queues: 1 }, ['b']);
+    expect(await lab.delayed()).toEqual([2 * (MAX_CANCELLABLE_MESSAGES + 1), MAX_CANCELLABLE_MESSAGES, 0]);
   }));
 
 test('a message that cannot leave stays held, and the command says why', () =>
