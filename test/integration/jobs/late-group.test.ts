@@ -6,6 +6,7 @@ import { mergeTopics } from '../../../src/client/admin/topics/topic-merge.ts';
 import { DEFAULT_TOPIC, type NewTopic, planCreate } from '../../../src/client/admin/topics/topic-plan.ts';
 import { LedgerClient } from '../../../src/client/ledger-client.ts';
 import { openCore } from '../../../src/client/open-core.ts';
+import type { JobHandler } from '../../../src/index.ts';
 import { messagesIn } from '../../../src/protocol/operations/topics.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { type Cluster, simulate } from './cluster.ts';
@@ -275,9 +276,9 @@ describe('a job queue that was created twice', () => {
       await cluster.sleep(5_000);
       expect(ran).toEqual(['new']);
 
-      const { unfenced, ...merged } = await mergeTopics(portOf(cluster), 'mails');
+      const { unfenced, unversioned, ...merged } = await mergeTopics(portOf(cluster), 'mails');
       assertApplied(merged);
-      expect(unfenced).toBeDefined();
+      expect([unfenced, unversioned]).toEqual([expect.any(String), []]);
       await cluster.sleep(5_000);
       expect(ran).toEqual(['new', 'old']);
       await restartOnly(cluster, ...GROUPS);
@@ -310,6 +311,41 @@ describe('a job queue that was created twice', () => {
         expect(read.toSorted((a, b) => a.localeCompare(b))).toEqual(['old', 'old, delayed']);
       }),
   );
+
+  test('keeps the order of the visible keys in a merge, and the reminders of both topics follow their keys', () =>
+    simulate(1, GROUPS, async (cluster) => {
+      const keys = Array.from({ length: 12 }, (_, i) => `customer-${i}`);
+      const add = (body: string, fields = {}) =>
+        cluster
+          .client()
+          .jobs('mails')
+          .addMany(keys.map((orderingKey) => ({ body, orderingKey, ...fields })));
+      await restartOnly(cluster, 'b');
+      await put(cluster, 'mails', ['b'], 7);
+      await add('hidden reminder', { delayMs: 90_000 });
+      await restartOnly(cluster, 'a');
+      await put(cluster, 'mails', ['a'], 3);
+      await add('reminder', { delayMs: 100_000 });
+      await add('paid');
+      await restartOnly(cluster, ...GROUPS);
+
+      const runs: { key?: string | undefined; body: string; place: string }[] = [];
+      const handler: JobHandler = async (job) => {
+        if (job.text() === 'paid') await cluster.sleep(20_000);
+        runs.push({ key: job.orderingKey, body: job.text(), place: `${job.brokerName}/${job.queueId}` });
+      };
+      await cluster.client().jobs('mails').work(handler, { ordered: 'key', concurrency: 50 });
+      assertApplied(await mergeTopics(portOf(cluster), 'mails'));
+      await add('shipped');
+      await cluster.sleep(120_000);
+
+      for (const key of keys) {
+        const own = runs.filter((run) => run.key === key);
+        expect(own.map(({ body }) => body)).toEqual(['paid', 'shipped', 'hidden reminder', 'reminder']);
+        expect(new Set(own.slice(1).map(({ place }) => place)).size).toBe(1);
+      }
+      expect(runs.some(({ body, place }) => body === 'shipped' && place.startsWith('b'))).toBe(true);
+    }));
 
   test('is merged in two steps if a broker group misses the first', () =>
     simulate(1, GROUPS, async (cluster) => {
