@@ -9,6 +9,7 @@ import { AdminSession } from '../connection/admin-session.ts';
 import { brokersOf } from '../connection/brokers.ts';
 import { CommandError, type Context, Exit } from '../context.ts';
 import type { ClientFlags } from '../input/options.ts';
+import { adviseIfLeaderless } from '../output/leaderless-group.ts';
 import { note } from '../output/output.ts';
 
 /** The answers behind the dashboard's pages, for commands that show the same. */
@@ -31,7 +32,7 @@ export class PageAnswers {
   }
 
   /**
-   * Reads the backlogs of all consumer groups. A page shows those that are late with its next refresh, but a command
+   * Reads the backlogs of the consumer groups. A page shows those that are late with its next refresh, but a command
    * has none.
    */
   async readBacklogs(): Promise<void> {
@@ -71,6 +72,7 @@ export class PageAnswers {
   endWith({ failed }: Pages[PageName]): void {
     for (const { brokerName, code, message } of failed)
       note(this.#context, `broker group ${brokerName}: ${code}: ${message}`);
+    for (const each of failed) adviseIfLeaderless(this.#context, each);
     if (failed.length > 0) this.#context.exit = Exit.failed;
   }
 

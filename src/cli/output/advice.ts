@@ -4,6 +4,7 @@ import { nearestName } from '../../base/nearest.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { isSharedTopic } from '../../protocol/names.ts';
 import { type Context, NoBrokerError, programName } from '../context.ts';
+import { adviseIfLeaderless } from './leaderless-group.ts';
 import { note } from './output.ts';
 
 const ADMIN_PORT_OFFSET = 2;
@@ -26,6 +27,7 @@ export async function explain(context: Context, error: unknown, command: Command
     context,
     `ledgermq: ${describeFailure(error as Error).replace(/(?<=requires a login: )set the option .*/, login)}`,
   );
+  adviseIfLeaderless(context, error as Error);
   if (error instanceof NoBrokerError && error.mistakes.length === 0) explainSilence(context, error.endpoints);
   if (code !== 'TOPIC_NOT_FOUND' && code !== 'GROUP_NOT_FOUND') return;
 

@@ -22,7 +22,7 @@ export class CarryReport {
       const further = keys > 0 ? ` and ${counted(keys, 'further key')}` : '';
       if (delayedJobs + keys > 0)
         this.#progress.tick(
-          () => `${topic}: moved ${counted(delayedJobs, 'delayed job')}${further} from ${from} to ${to}`,
+          () => `${topic}: moved ${counted(delayedJobs, 'delayed message')}${further} from ${from} to ${to}`,
         );
       return;
     }
@@ -32,7 +32,7 @@ export class CarryReport {
       if (obstacle !== null)
         note(
           this.#context,
-          `warning: delayed jobs and keys of ${topic} cannot leave ${from}, and a removal loses them: ${obstacle.detail}`,
+          `warning: delayed messages and keys of ${topic} cannot leave ${from}, and a removal loses them: ${obstacle.detail}`,
         );
       return;
     }
@@ -40,10 +40,13 @@ export class CarryReport {
     if (obstacle !== null)
       note(
         this.#context,
-        `warning: delayed jobs and keys of ${topic} stay in ${from} until you run \`${resume}\`, and those with an ordering key do not run meanwhile: ${obstacle.detail}`,
+        `warning: delayed messages and keys of ${topic} stay in ${from} until you run \`${resume}\`, and those with an ordering key are not delivered meanwhile: ${obstacle.detail}`,
       );
     else if (delayedLeft > 0)
-      note(this.#context, `${counted(delayedLeft, 'delayed job')} of ${topic} will stay in ${from}, and run there`);
+      note(
+        this.#context,
+        `${counted(delayedLeft, 'delayed message')} of ${topic} will stay in ${from}, and be delivered there`,
+      );
   };
 
   total(field: 'delayedJobs' | 'keys' | 'delayedLeft' | 'unfinished'): number {

@@ -1,5 +1,6 @@
 import type { FailedGroup } from '../../client/admin/every-group.ts';
 import { type Context, Exit } from '../context.ts';
+import { adviseIfLeaderless } from './leaderless-group.ts';
 import { note } from './output.ts';
 
 /** Failed groups in the format of `--json`. */
@@ -15,6 +16,7 @@ export function failedField(failed: readonly FailedGroup[]): { failed?: object[]
 /** Prints each failed broker group, and sets the exit code if there is one. */
 export function endWith(context: Context, failed: readonly FailedGroup[]): void {
   for (const { brokerName, error } of failed) note(context, `broker group ${brokerName}: ${error.message}`);
+  for (const { error } of failed) adviseIfLeaderless(context, error);
   if (failed.length > 0) context.exit = Exit.failed;
 }
 

@@ -1,5 +1,6 @@
 import type { TopicOutcome } from '../../client/admin/topics/topic-records.ts';
 import { type Context, exitOf } from '../context.ts';
+import { adviseIfLeaderless } from './leaderless-group.ts';
 import { listText } from './list-text.ts';
 import { note } from './output.ts';
 
@@ -28,6 +29,7 @@ export function reportGroups(context: Context, { record, groups, unversioned = [
     if (failed.length === groups.length) throw first.error;
     context.exit = exitOf(first.error);
     for (const { brokerName, error } of failed) note(context, `group ${brokerName}: ${error?.message}`);
+    for (const { error } of failed) adviseIfLeaderless(context, error ?? first.error);
   }
   return groups.map(({ brokerName, error }) => ({ brokerName, error: error?.code ?? null }));
 }

@@ -60,7 +60,7 @@ test('a job queue gets one broker group, and another one in a drain', async () =
   await expect.poll(() => ran.toSorted((a, b) => a.localeCompare(b))).toEqual(['next', 'old']);
 
   await mails.add('later', { delayMs: 3_600_000 });
-  expect((await cluster.cli('cluster', 'drain', 'a', '--undo')).stderr).toMatch(/^moved 2 delayed jobs\n$/m);
+  expect((await cluster.cli('cluster', 'drain', 'a', '--undo')).stderr).toMatch(/^moved 2 delayed messages\n$/m);
   expect([await openGroups('mails'), await openGroups('wide')]).toEqual([['a'], ['a', 'b']]);
   expect(await cluster.json('topic', 'move', 'mails', '--to', 'b')).toMatchObject({
     moved: { schedules: 1, delayedJobs: 2 },
