@@ -44,7 +44,9 @@ const delayListResponse = map({
   bucketCount: u32,
   /** Messages that are still to be delivered: without cancelled and moved ones. Above 0, it may be too low. */
   waiting: optional(u53),
-  /** Some topics that they are for. `origin` differs for a retry topic: the messages were sent there. */
+  /** Messages of deleted topics whose timers remain. Missing: not all timers were read, so `waiting` may be too low. */
+  ofDeletedTopics: optional(u53),
+  /** Some topics that the waiting messages are for. `origin` differs for a retry topic: the messages were sent there. */
   waitingIn: optional(list(map({ topic: name, origin: name }))),
 });
 export type DelayListResponse = Value<typeof delayListResponse>;

@@ -69,3 +69,28 @@ test('command line: dlq list finds dead letters by their last error', async () =
   await expect.poll(() => json('dlq list mailer'), { timeout: 20_000 }).toMatchObject({ letters: [{}, {}] });
   expect(await json('dlq list mailer --reason address')).toMatchObject({ letters: [{ body: 'No Address' }] });
 });
+
+test('command line: dlq --key finds a dead letter by its deduplication key', async () => {
+  await using client = new LedgerClient({ endpoints: broker.endpoint, logger: false });
+  const invoices = client.jobs('invoices');
+  await invoices.create();
+  for (const dedupKey of ['i-7', 'i-70']) await invoices.add(dedupKey, { dedupKey });
+  await invoices.work(() => Promise.reject(new Error('no')), { maxAttempts: 1, onError: () => undefined });
+  await invoices.idle();
+
+  expect(await json('dlq list invoices --key i-7')).toMatchObject({ letters: [{ body: 'i-7' }] });
+  expect((await run('dlq remove invoices --all --key i-7')).stdout).toMatch(/^1 removed$/m);
+});
+
+test('command line: delay list does not count the messages of a deleted topic', async () => {
+  await using client = new LedgerClient({ endpoints: broker.endpoint });
+  for (const topic of ['kept', 'gone']) await client.admin().createTopic(topic, { queues: 1 });
+  for (const topic of ['kept', 'gone', 'gone']) await client.producer().send({ topic, body: 'x', delayMs: 3_600_000 });
+  await client.admin().deleteTopic('gone');
+
+  expect(await run('delay list')).toMatchObject({
+    stdout: expect.stringMatching(/^group a: 1 message will be delivered\n/),
+    stderr: expect.stringContaining('include 2 messages of deleted topics'),
+  });
+  expect(await json('delay list')).toMatchObject({ groups: [{ waiting: 1, ofDeletedTopics: 2 }] });
+});
