@@ -130,7 +130,7 @@ describe('a real cluster with faults', TIMEOUT, () => {
     await expect.poll(lag, TIMEOUT).toBe(900);
     await skip();
     await press('Reset offsets…');
-    await press('Reset 4 queues');
+    await press('Reset 1 queue');
     await expect.poll(lag, TIMEOUT).toBe(900);
   });
 

@@ -1,8 +1,8 @@
 import { h, type JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import { counted } from '../../../base/counted.ts';
 import type { Actions, QueueMovePreview, ResetPreview } from '../../api/actions.ts';
 import type { GroupPage } from '../../api/groups.ts';
+import { changedQueuesText } from '../../texts/reset-texts.ts';
 import { Dialog, Failed, useAction, usePreview } from '../dialog.ts';
 import { Name } from '../elements.ts';
 import { useTimeFormat } from '../settings.ts';
@@ -125,7 +125,7 @@ function ConfirmButton({ plan, hasJobs, isSkip, isRunning, onClick }: ConfirmPro
 function verbOf(plan: ResetPreview | null, hasJobs: boolean, isSkip: boolean): string {
   if (isSkip) return plan === null ? 'Skip' : `Skip ${amountOf(plan, 'skips', hasJobs ? 'job' : 'message')}`;
   if (hasJobs) return plan === null ? 'Rewind' : jobVerbOf(plan);
-  return plan === null ? 'Reset' : `Reset ${counted(plan.queues.length, 'queue')}`;
+  return plan === null ? 'Reset' : `Reset ${changedQueuesText(plan.queues)}`;
 }
 
 function targetOf(kind: Kind, timeMs: number | null, offset: string, hasQueue: boolean): Request['to'] | null {

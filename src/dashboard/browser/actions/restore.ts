@@ -2,6 +2,7 @@ import { h, type JSX } from 'preact';
 import { counted } from '../../../base/counted.ts';
 import type { QueueMove, ResetPreview, ResetResult } from '../../api/actions.ts';
 import { missedText } from '../../texts/missed-texts.ts';
+import { changedQueuesText } from '../../texts/reset-texts.ts';
 import { Dialog, Failed, useAction, usePreview } from '../dialog.ts';
 import { Name } from '../elements.ts';
 import type { NextStep, Notice } from '../view.ts';
@@ -103,5 +104,5 @@ function RestoreDialog({ place, queues, onClose, onDone }: RestoreProps): JSX.El
 
 function verbOf(plan: ResetPreview | null, hasJobs: boolean): string {
   if (plan === null) return 'Restore';
-  return hasJobs ? jobVerbOf(plan) : `Restore ${counted(plan.queues.length, 'queue')}`;
+  return hasJobs ? jobVerbOf(plan) : `Restore ${changedQueuesText(plan.queues)}`;
 }
