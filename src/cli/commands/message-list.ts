@@ -5,7 +5,7 @@ import type { JobState } from '../../protocol/operations/jobs.ts';
 import { type Context, usageError } from '../context.ts';
 import { type ClientFlags, integer, withClientFlags } from '../input/options.ts';
 import { TIME_FORMS, timeOption } from '../input/times.ts';
-import { formatTable, write, writeJson } from '../output/output.ts';
+import { formatTable, note, write, writeJson } from '../output/output.ts';
 
 interface ListFlags extends ClientFlags {
   readonly brokerGroup?: string;
@@ -24,7 +24,7 @@ export function registerList(message: Command, context: Context): void {
     .option('--broker-group <brokerName>', 'with --queue: broker group of the queue')
     .option('--queue <id>', 'only this queue', integer(0, 65_535))
     .option('--from <time>', `only messages stored at or after this time: ${TIME_FORMS}`, timeOption(context, 'past'))
-    .option('--to <time>', 'only messages stored at or before this time', timeOption(context))
+    .option('--to <time>', 'only messages stored at or before this time; 14:00 means 14:00:00', timeOption(context))
     .option('--cursor <text>', 'start of the page, as printed at the end of the previous page (`next` with --json)')
     .action((topic: string, flags: ListFlags) => list(context, topic, flags));
 }
@@ -56,6 +56,8 @@ async function list(context: Context, topic: string, flags: ListFlags): Promise<
   });
   answers.endWith(page);
   const { rows: messages, next, failed } = page;
+  if (messages.some(({ mayHaveMoreGroups }) => mayHaveMoreGroups))
+    note(context, 'further consumer groups may read the topic: ask for one with `message status --topic --group`');
   if (flags.json) return writeJson(context, { messages, next, failed });
   const rows = messages.map(({ storedMs, brokerName, queueId, offset, msgId, keys, orderingKey, consumers, jobs }) => [
     new Date(storedMs).toISOString(),

@@ -4,7 +4,7 @@ import { printable } from '../../base/printable.ts';
 import { refusedText } from '../../dashboard/diagnosis/evidence-texts.ts';
 import type { Context } from '../context.ts';
 import { type ClientFlags, withClientFlags } from '../input/options.ts';
-import { formatTable, write, writeJson } from '../output/output.ts';
+import { formatTable, note, write, writeJson } from '../output/output.ts';
 
 export function registerActivity(topic: Command, context: Context): void {
   const description =
@@ -21,9 +21,21 @@ async function activity(context: Context, topic: string, flags: ClientFlags): Pr
   const page = await answers.of('topic', { topic });
   answers.endWith(page);
   const { messages, groups, history, delayed, refusals, failed } = page;
+  const mayHaveMoreGroups = page.hasMoreGroups ?? page.mayHaveMoreGroups;
+  if (mayHaveMoreGroups) note(context, 'further consumer groups may read the topic: these have the largest lag');
   const messagesPerS = history?.series[0]?.values.at(-1) ?? null;
   if (flags.json)
-    return writeJson(context, { topic, messages, messagesPerS, groups, history, delayed, refusals, failed });
+    return writeJson(context, {
+      topic,
+      messages,
+      messagesPerS,
+      groups,
+      mayHaveMoreGroups,
+      history,
+      delayed,
+      refusals,
+      failed,
+    });
   write(
     context,
     `${topic}: ${counted(messages, 'message')} stored${messagesPerS === null ? '' : `, ${messagesPerS.toFixed(1)} per second`}\n`,

@@ -115,7 +115,7 @@ export interface ResetPreview {
 }
 
 export interface ResetResult {
-  /** Number of queues that are at their new offset now, also if they were there before. */
+  /** Number of queues that the plan changes and that are at their new offset now, also from an earlier attempt. */
   readonly moved: number;
   /**
    * Undoes the reset: send it as `queues` of `previewRestore`. A queue without an earlier offset returns to its first
@@ -162,6 +162,7 @@ export interface ReplayPreview {
     readonly topic: string;
     readonly count: number;
     readonly groups: readonly string[] | null;
+    readonly mayHaveMoreGroups?: true;
   }[];
   /** Dead letters that cannot be replayed. */
   readonly refused: readonly RefusedDeadLetter[];
@@ -184,8 +185,9 @@ export interface DeletePreview {
   readonly delayed: number;
   readonly inTransactions: number;
   readonly schedules: number;
-  /** Consumer groups that read the topic; null = not known yet. */
-  readonly groups: readonly TopicGroupRow[] | null;
+  /** Consumer groups that read the topic: the 200 with the largest lag, and all that have consumers. */
+  readonly groups: readonly TopicGroupRow[];
+  readonly mayHaveMoreGroups?: true;
   /** Changes when the topic gets a message or a schedule. */
   readonly stamp: string;
 }

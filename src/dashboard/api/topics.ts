@@ -7,6 +7,8 @@ export interface TopicRow {
   readonly messagesPerS: number | null;
   /** Number of consumer groups that read it. */
   readonly groups: number | null;
+  /** As in TopicPage. */
+  readonly mayHaveMoreGroups?: true;
   readonly largestLag: number | null;
   /** Number of queues in all broker groups. */
   readonly queues: number;
@@ -68,6 +70,8 @@ export interface TopicPage extends PageBase, Evidence {
   readonly isPartial?: true;
   /** Further consumer groups than those in `groups` read it. */
   readonly hasMoreGroups?: true;
+  /** Not all consumer groups were asked what they read: not yet, or there are more than 2,000. */
+  readonly mayHaveMoreGroups?: true;
   readonly permission: string;
   readonly messageType: 'normal' | 'fifo';
   /** Missing: it has none. `backlog`: of the 10 groups with the largest lag, each with its highest priority first. */

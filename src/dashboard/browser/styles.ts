@@ -168,7 +168,8 @@ button.fold[aria-expanded="true"]::before { rotate: 90deg; }
 .failures button { position: relative; isolation: isolate; display: flex; align-items: baseline; gap: 12px; width: 100%; min-height: 28px; margin-bottom: 2px; padding: 3px 8px; border-color: transparent; background: none; text-align: left; }
 .failures button[aria-pressed="true"] { border-color: var(--accent); }
 .failures button i { position: absolute; inset: 0 auto 0 0; z-index: -1; min-width: 2px; border-radius: 3px; background: color-mix(in srgb, var(--plot-2) 16%, transparent); }
-.failures button strong { flex: none; min-width: 6ch; text-align: right; }
+.failures .others { display: flex; gap: 12px; padding: 4px 9px; color: var(--secondary); }
+.failures strong { flex: none; min-width: 6ch; text-align: right; }
 .narrowing { display: flex; flex-wrap: wrap; gap: 8px; padding: 12px 16px; }
 .narrowing input.filter { flex: 0 1 150px; width: 0; }
 .narrowing input[aria-label^="Error"] { flex: 1 1 200px; max-width: 480px; }

@@ -12,3 +12,6 @@ export function missedText(failed: readonly FailedGroup[]): string {
     ...(silent.length === 0 ? [] : [`No answer from ${silent.join(', ')}.`]),
   ].join(' ');
 }
+
+export const UNASKED_GROUPS =
+  'Further groups may read this topic. Not all were asked yet, and only the 2,000 with the largest lag will be.';

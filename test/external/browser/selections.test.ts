@@ -57,6 +57,49 @@ async function fail(topic: string, state: 'deadLetter' | 'retrying', jobs: reado
   await worker.close();
 }
 
+test('the most frequent errors add up, with a line for the others', SLOW, async () => {
+  const errors = ['a', 'b', 'c', 'd', 'e', 'f'].flatMap((text, at) => times(8 - at, () => text));
+  await fail('varied', 'retrying', errors);
+  await site.open('jobs/varied?state=retrying');
+  await site.page.locator('.failures .others').waitFor();
+  const counts = await site.page.locator('.failures > :first-child li strong').allInnerTexts();
+  expect(counts).toEqual(['8', '7', '6', '5', '7']);
+  expect(await violations(site.page)).toEqual([]);
+  await takePicture(site.page, 'other-errors');
+});
+
+test('a replay renews the frequent errors, and the next one says what it leaves out', SLOW, async () => {
+  await fail(
+    'twice',
+    'deadLetter',
+    times(33, () => 'timeout'),
+  );
+  const ticks = (): Locator => rows().getByRole('checkbox');
+  const replay = (): Promise<void> => site.page.getByRole('button', { name: /^Replay (?!all)/ }).click();
+  await site.open('jobs/twice?state=deadLetter');
+  await site.page.getByRole('button', { name: '33 Error: timeout' }).waitFor();
+  await ticks().first().check();
+  await replay();
+  await shown('1 to the topic twice, read by twice');
+  await site.press('Replay 1 dead letter');
+  // The periodic refresh comes only after a minute.
+  await site.page.getByRole('button', { name: '32 Error: timeout' }).waitFor({ timeout: PATIENT.timeout / 2 });
+
+  await site.open('dead-letters/twice?replayed=true');
+  for (const at of [0, 1]) await ticks().nth(at).check();
+  await replay();
+  await ready('Replay 1 dead letter');
+  await shown('Left out: 1 selected dead letter that was replayed before.');
+  await takePicture(site.page, 'replay-left-out', false);
+});
+
+test('a user with a login is not told that no group reads a topic', SLOW, async () => {
+  await site.client.admin().createTopic('lonely');
+  await expect
+    .poll(() => site.open('topics/lonely').then(() => site.page.locator('main').innerText()), PATIENT)
+    .toContain('User admin sees no consumer groups that read this topic');
+});
+
 const REQUESTS = [
   ...times(12, () => 'Request failed'),
   ...times(7, () => 'Request failed with status code 400'),

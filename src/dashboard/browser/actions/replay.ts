@@ -56,6 +56,7 @@ export function ReplayDialog({
         retry && replays > 0 ? [] : { brokerName, offset, replays },
       )
     : null;
+  const leftOut = isTicked(letters) ? letters.length - (chosen?.length ?? 0) : 0;
   const losesKeys = !retry && (!isTicked(letters) || letters.some(({ dedupKey }) => dedupKey !== null));
   const newTopic = changes?.topic === undefined ? {} : { topic: changes.topic };
   const choice =
@@ -104,6 +105,7 @@ export function ReplayDialog({
     },
     selectionFacts(letters),
     plan === null ? pending : h(Receivers, { plan, onlyGroup: ownGroupOnly ? group : null }),
+    plan === null || leftOut === 0 ? null : h('p', { class: 'warning' }, leftOutText(leftOut)),
     check('Only for this group', ownGroupOnly, setOwnGroupOnly),
     mayRetry
       ? check('Also if it was replayed before, or its key is taken or has moved', isRepeating, setIsRepeating)
@@ -127,6 +129,9 @@ export function ReplayDialog({
   );
 }
 
+const leftOutText = (count: number): string =>
+  `Left out: ${counted(count, 'selected dead letter')} that ${count === 1 ? 'was' : 'were'} replayed before.`;
+
 function check(label: string, checked: boolean, set: (checked: boolean) => void): JSX.Element {
   return h(
     'label',
@@ -143,11 +148,7 @@ function Receivers({
   readonly plan: ReplayPreview;
   readonly onlyGroup: string | null;
 }): JSX.Element {
-  const { refused, count, again, hasMore } = plan;
-  const topics = plan.topics.map((each) => ({
-    ...each,
-    groups: each.groups?.filter((name) => name === (onlyGroup ?? name)) ?? null,
-  }));
+  const { refused, count, again, hasMore, topics } = plan;
   const others = onlyGroup === null ? 'Every group that reads a topic gets them' : 'Other groups skip them';
   return h(
     'div',
@@ -162,13 +163,14 @@ function Receivers({
     h(
       'ul',
       { class: 'plain' },
-      topics.map(({ topic, count, groups }) =>
+      topics.map(({ topic, count, ...readers }) =>
         h(
           'li',
           { key: topic },
+          `${formatCount(count)} to the topic `,
           h('strong', null, h(Name, { text: topic })),
-          `: ${formatCount(count)} for `,
-          groupNames(groups),
+          ', read by ',
+          groupNames(readers, onlyGroup),
         ),
       ),
     ),
@@ -183,10 +185,19 @@ function Receivers({
   );
 }
 
-function groupNames(groups: readonly string[] | null): ComponentChildren {
+function groupNames(
+  { groups, mayHaveMoreGroups }: Omit<ReplayPreview['topics'][number], 'topic' | 'count'>,
+  onlyGroup: string | null,
+): ComponentChildren {
+  if (onlyGroup !== null) {
+    const mayRead = groups === null || mayHaveMoreGroups || groups.includes(onlyGroup);
+    return mayRead ? h(Name, { text: onlyGroup }) : 'no group';
+  }
+
   if (groups === null) return 'groups that are not known yet';
-  if (groups.length === 0) return 'no group';
-  return groups.map((name, at) => [at > 0 ? ', ' : '', h(Name, { text: name })]);
+  if (groups.length === 0) return 'no group that you can see';
+  const names = groups.map((name, at) => [at > 0 ? ', ' : '', h(Name, { text: name })]);
+  return [names, mayHaveMoreGroups ? ', and perhaps further groups' : ''];
 }
 
 function noticeOf({ replayed, refused }: ReplayResult): Notice {

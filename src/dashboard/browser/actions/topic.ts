@@ -144,13 +144,21 @@ export function AddQueuesDialog({
 
 interface DeleteProps {
   readonly topic: string;
+  /** The brokers may hide some consumer groups. */
+  readonly hasLogin: boolean;
   readonly onClose: () => void;
   readonly notify: (notice: Notice) => void;
 }
 
-function readersText(groups: readonly TopicGroupRow[] | null): string {
-  if (groups === null) return 'The groups that read the topic are not known yet.';
-  return groups.length === 0 ? 'No consumer group reads the topic.' : 'These consumer groups read the topic:';
+function readersText({ groups, mayHaveMoreGroups }: DeletePreview, hasLogin: boolean): string {
+  const seen = hasLogin ? ' that you may see' : '';
+  if (groups.length === 0)
+    return mayHaveMoreGroups
+      ? 'No reader of the topic was found, but not all consumer groups could be asked.'
+      : `No consumer group${seen} reads the topic.`;
+
+  const listed = hasLogin ? `Of the consumer groups${seen}, these` : 'These consumer groups';
+  return `${listed} read the topic${mayHaveMoreGroups ? ', and perhaps further ones' : ''}:`;
 }
 
 function lossText({ messages, delayed, inTransactions, schedules }: DeletePreview): string {
@@ -164,7 +172,7 @@ function lossText({ messages, delayed, inTransactions, schedules }: DeletePrevie
 }
 
 /** The name must be typed, because a deleted topic cannot be restored. */
-export function DeleteTopicDialog({ topic, onClose, notify }: DeleteProps): JSX.Element {
+export function DeleteTopicDialog({ topic, hasLogin, onClose, notify }: DeleteProps): JSX.Element {
   const [typed, setTyped] = useState('');
   const { answer: plan, error, retry } = usePreview('previewDeleteTopic', { topic });
   const { isRunning, error: refusal, run } = useAction();
@@ -173,7 +181,7 @@ export function DeleteTopicDialog({ topic, onClose, notify }: DeleteProps): JSX.
   }, [refusal]);
   const remove = (): void => {
     if (plan === null) return;
-    const readers = (plan.groups ?? []).filter(({ members }) => members > 0).map(({ group }) => group);
+    const readers = plan.groups.filter(({ members }) => members > 0).map(({ group }) => group);
     run('deleteTopic', { topic, typed, readers, stamp: plan.stamp }, ({ message }) => {
       notify({ text: message, severity: 'good', isForNextPage: true });
       onClose();
@@ -195,8 +203,8 @@ export function DeleteTopicDialog({ topic, onClose, notify }: DeleteProps): JSX.
     },
     plan === null
       ? pending
-      : h('p', null, h('strong', null, lossText(plan)), ' There is no way back. ', readersText(plan.groups)),
-    plan?.groups?.length
+      : h('p', null, h('strong', null, lossText(plan)), ' There is no way back. ', readersText(plan, hasLogin)),
+    plan?.groups.length
       ? h(Table<TopicGroupRow>, {
           caption: 'Consumer groups',
           columns: READERS,

@@ -9,6 +9,8 @@ import { changeQuery } from '../navigation.ts';
 
 /** The server reads thousands of jobs for it. */
 const REFRESH_MS = 60_000;
+/** So many jobs cost the server one request. */
+const SHORT_LIST = 200;
 
 interface FailuresProps {
   readonly group: string;
@@ -20,8 +22,8 @@ interface FailuresProps {
 /** The most frequent errors and workers of a list that is too long to read. A click narrows the list to one. */
 export function Failures({ group, jobs: { topic, state }, total, place }: FailuresProps): JSX.Element | null {
   const subject = `${topic} ${state}`;
-  // It is read again when the list has grown or shrunk by about a fifth.
-  const size = Math.round(4 * Math.log2(total));
+  // A short list is read again after each change, a long one when it has grown or shrunk by about a fifth.
+  const size = total <= SHORT_LIST ? total : `about ${Math.round(4 * Math.log2(total))}`;
   const { answer, error } = useFeed(
     { page: 'failures', subject, query: { group, topic, state }, everyMs: REFRESH_MS },
     `${subject} ${size}`,
@@ -34,7 +36,8 @@ export function Failures({ group, jobs: { topic, state }, total, place }: Failur
     );
   const { errors, workers, searched, isComplete } = answer;
   if (errors.length + workers.length === 0) return null;
-  const among = isComplete ? '' : ` among the first ${formatCount(searched)}`;
+  const outdated = searched === total ? '' : ` when there were ${formatCount(searched)}`;
+  const among = isComplete ? outdated : ` among the first ${formatCount(searched)}`;
   return h(
     'div',
     { class: 'failures' },
@@ -85,5 +88,7 @@ function Ranking({ title, name, rows, searched, place }: RankingProps): JSX.Elem
       ),
     );
   };
-  return h('div', null, h('h3', null, title), h('ul', null, rows.map(item)));
+  const rest = searched - rows.reduce((sum, { count }) => sum + count, 0);
+  const others = h('li', { class: 'others' }, h('strong', null, formatCount(rest)), 'other or not known');
+  return h('div', null, h('h3', null, title), h('ul', null, rows.map(item), rest > 0 ? others : null));
 }

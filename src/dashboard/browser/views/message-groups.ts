@@ -3,11 +3,13 @@ import type { JobState } from '../../../client/results/job-state.ts';
 import type { ConsumedBy } from '../../api/messages.ts';
 import { formatTime } from '../../texts/format.ts';
 import { jobDetails, stateText } from '../../texts/job-texts.ts';
+import { UNASKED_GROUPS } from '../../texts/missed-texts.ts';
 import { SkipOneButton } from '../actions/skip-one.ts';
 import { Empty, Link, Name, NameLink, type Severity, Status } from '../elements.ts';
 import { type Column, Table } from '../list.ts';
 import { useTimeFormat } from '../settings.ts';
 import type { ViewProps } from '../view.ts';
+import { NoReaders } from './readers.ts';
 
 const SEVERITIES: { readonly [State in JobState['state']]?: Severity } = {
   finished: 'good',
@@ -29,9 +31,9 @@ export function MessageGroups({
   const { isUtc, nowMs } = useTimeFormat();
   const rows = statesOf(jobs?.groups ?? [], message.consumers);
   if (rows.length === 0)
-    return h(Empty, {
-      title: knowsGroups ? 'No consumer group reads this topic' : 'The groups that read this topic are not known yet',
-    });
+    return knowsGroups
+      ? h(NoReaders, { answer })
+      : h(Empty, { title: 'The groups that read this topic are not known yet' });
   const detailsOf = ({ group, job }: GroupState): JSX.Element =>
     h(
       'div',
@@ -56,6 +58,7 @@ export function MessageGroups({
     jobs?.hasMore === true
       ? h('div', { class: 'more' }, 'Further groups read this topic: ledgermq message status --group')
       : null,
+    jobs === undefined && !knowsGroups ? h('div', { class: 'more' }, UNASKED_GROUPS) : null,
   );
 }
 

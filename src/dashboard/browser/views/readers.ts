@@ -1,8 +1,24 @@
-import { h } from 'preact';
+import { h, type JSX } from 'preact';
 import type { TopicGroupRow } from '../../api/actions.ts';
+import type { PageBase } from '../../api/common.ts';
 import { formatCount, formatDuration } from '../../texts/format.ts';
-import { NameLink } from '../elements.ts';
+import { NameLink, NoneVisible } from '../elements.ts';
 import type { Column } from '../list.ts';
+
+interface NoReadersProps {
+  readonly answer: PageBase;
+  readonly text?: string;
+  readonly command?: string;
+}
+
+export function NoReaders(props: NoReadersProps): JSX.Element {
+  return h(NoneVisible, {
+    ...props,
+    title: 'No consumer group reads this topic',
+    rows: 'consumer groups that read this topic',
+    needs: 'a permission on them, such as Get',
+  });
+}
 
 /** Columns for the consumer groups that read a topic. */
 export const READERS: readonly Column<TopicGroupRow>[] = [

@@ -2,6 +2,7 @@ import { type ComponentChildren, h, type JSX } from 'preact';
 import type { TopicGroupRow } from '../../api/actions.ts';
 import type { TopicQueueRow } from '../../api/topics.ts';
 import { formatAtLeast, formatCount, formatRate, shellWord } from '../../texts/format.ts';
+import { UNASKED_GROUPS } from '../../texts/missed-texts.ts';
 import { SendDialog } from '../actions/send.ts';
 import { AddQueuesDialog, DeleteTopicDialog } from '../actions/topic.ts';
 import { addressOf } from '../address.ts';
@@ -12,7 +13,7 @@ import { ActionButton, type ViewProps } from '../view.ts';
 import { BrokerPlaces } from './broker-places.ts';
 import { EvidencePanels } from './evidence.ts';
 import { PriorityBacklog } from './priorities.ts';
-import { READERS } from './readers.ts';
+import { NoReaders, READERS } from './readers.ts';
 import { permissionText } from './topics.ts';
 
 const QUEUES: readonly Column<TopicQueueRow>[] = [
@@ -32,7 +33,7 @@ const REPLICATION = {
 
 export function TopicView({ answer, place, refresh, notify }: ViewProps<'topic'>): JSX.Element {
   const { topic, permission, replication, messages, messagesPerS, groups, queues, history } = answer;
-  const { isPartial, hasMoreGroups } = answer;
+  const { isPartial, hasMoreGroups, mayHaveMoreGroups } = answer;
   return h(
     'div',
     { class: 'stack' },
@@ -54,7 +55,7 @@ export function TopicView({ answer, place, refresh, notify }: ViewProps<'topic'>
         ...(answer.openTransactions === 0
           ? []
           : [countTile('In open transactions', answer.openTransactions, 'message', isPartial)]),
-        ['Consumer groups', formatAtLeast(groups?.length, isPartial ?? hasMoreGroups)],
+        ['Consumer groups', formatAtLeast(groups?.length, isPartial ?? hasMoreGroups ?? mayHaveMoreGroups)],
         ['Queues', formatAtLeast(queues.total, isPartial)],
       ],
     }),
@@ -64,8 +65,9 @@ export function TopicView({ answer, place, refresh, notify }: ViewProps<'topic'>
     h(
       Panel,
       { title: 'Consumer groups' },
-      h(Readers, { topic, groups: isPartial && groups?.length === 0 ? null : groups }),
+      h(Readers, { answer }),
       hasMoreGroups && h('div', { class: 'more' }, 'These have the largest lag. Further groups read this topic.'),
+      mayHaveMoreGroups && !hasMoreGroups && h('div', { class: 'more' }, UNASKED_GROUPS),
     ),
     h(PriorityBacklog, { rows: answer.priorities?.backlog ?? [], groupCount: groups?.length ?? 0 }),
     h(
@@ -141,7 +143,7 @@ function TopicHead({ answer, refresh, notify }: Omit<ViewProps<'topic'>, 'place'
           action: 'deleteTopic',
           answer,
           command: `ledgermq topic delete ${shellWord(topic)}`,
-          dialog: (onClose) => h(DeleteTopicDialog, { topic, onClose, notify }),
+          dialog: (onClose) => h(DeleteTopicDialog, { topic, hasLogin: answer.user !== null, onClose, notify }),
         }),
   );
 }
@@ -186,8 +188,10 @@ function Unordered({ topic }: { readonly topic: string }): JSX.Element {
   );
 }
 
-function Readers({ topic, groups }: Pick<ViewProps<'topic'>['answer'], 'topic' | 'groups'>): JSX.Element {
-  if (groups === null) return h('p', { class: 'pad secondary' }, 'The groups that read this topic are not known yet.');
+function Readers({ answer }: Pick<ViewProps<'topic'>, 'answer'>): JSX.Element {
+  const { topic, groups, isPartial } = answer;
+  if (groups === null || (isPartial && groups.length === 0))
+    return h('p', { class: 'pad secondary' }, 'The groups that read this topic are not known yet.');
   return groups.length > 0
     ? h(Table<TopicGroupRow>, {
         caption: 'Consumer groups',
@@ -195,8 +199,8 @@ function Readers({ topic, groups }: Pick<ViewProps<'topic'>['answer'], 'topic' |
         rows: groups,
         keyOf: ({ group }) => group,
       })
-    : h(Empty, {
-        title: 'No consumer group reads this topic',
+    : h(NoReaders, {
+        answer,
         text: 'This command starts a consumer and prints the messages:',
         command: `ledgermq consume ${shellWord(topic)} --group billing --from first`,
       });

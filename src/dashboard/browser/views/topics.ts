@@ -29,7 +29,12 @@ const COLUMNS: readonly Column<TopicRow>[] = [
     isNumber: true,
     cell: ({ messages, isPartial }) => formatAtLeast(messages, isPartial),
   },
-  { id: 'groups', title: 'Groups', isNumber: true, cell: ({ groups, isPartial }) => formatAtLeast(groups, isPartial) },
+  {
+    id: 'groups',
+    title: 'Groups',
+    isNumber: true,
+    cell: ({ groups, isPartial, mayHaveMoreGroups }) => formatAtLeast(groups, isPartial ?? mayHaveMoreGroups),
+  },
   {
     id: 'largestLag',
     title: 'Largest lag',
