@@ -97,7 +97,7 @@ describe('delayed delivery', () => {
     const [group] = await client.admin().delayed();
     expect(group).toMatchObject({ brokerName: 'a', timers: 3, cancelledMessages: 2 });
     expect(group?.levels.map(({ delayMs }) => delayMs)).toEqual([1_000, 2_000]);
-    expect((await cluster.cli('delay', 'list')).stdout).toMatch(/3 timers in [12] time buckets/);
+    expect((await cluster.cli('delay', 'list')).stdout).toMatch(/3 timers in (1 time bucket|2 time buckets),/);
     expect(texts(await delivered(queue, 1))).toEqual(['stays']);
     await expect(client.admin().cancelDelayed(stays, 'cancelled')).rejects.toMatchObject({ code: 'ALREADY_DELIVERED' });
     expect(await cluster.json('message', 'get', stays)).toMatchObject({ body: 'stays', offset: 0 });
