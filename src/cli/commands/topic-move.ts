@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 import { counted } from '../../base/counted.ts';
 import { AdminSession } from '../connection/admin-session.ts';
 import { changeInterruptibly } from '../connection/interruptible-topics.ts';
-import { type Context, Exit } from '../context.ts';
+import type { Context } from '../context.ts';
 import { type ClientFlags, withClientFlags } from '../input/options.ts';
 import { CarryReport } from '../output/carry-report.ts';
 import { note, write, writeJson } from '../output/output.ts';
@@ -33,7 +33,6 @@ async function move(context: Context, topic: string, flags: MoveFlags): Promise<
     context,
     await changeInterruptibly(context, session, (topics) => topics.move(topic, to, report.listener)),
   );
-  if (report.done.some(({ obstacle }) => obstacle !== null)) context.exit = Exit.failed;
 
   const moved = {
     schedules: report.schedules.length,

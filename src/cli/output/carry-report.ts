@@ -1,6 +1,6 @@
 import { counted } from '../../base/counted.ts';
 import type { Carried, CarryListener } from '../../client/admin/topics/parcel-carrier.ts';
-import type { Context } from '../context.ts';
+import { type Context, Exit } from '../context.ts';
 import { note, Progress } from './output.ts';
 
 /** Shows what follows job queues and keys to their new places, and what stays behind. */
@@ -37,12 +37,13 @@ export class CarryReport {
       return;
     }
 
-    if (obstacle !== null)
+    if (obstacle !== null) {
+      this.#context.exit = Exit.failed;
       note(
         this.#context,
-        `warning: delayed messages and keys of ${topic} stay in ${from} until you run \`${resume}\`, and those with an ordering key are not delivered meanwhile: ${obstacle.detail}`,
+        `delayed messages and keys of ${topic} stay in ${from} until you run \`${resume}\`, and those with an ordering key are not delivered meanwhile: ${obstacle.detail}`,
       );
-    else if (delayedLeft > 0)
+    } else if (delayedLeft > 0)
       note(
         this.#context,
         `${counted(delayedLeft, 'delayed message')} of ${topic} will stay in ${from}, and be delivered there`,

@@ -1,6 +1,7 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { AdminSession } from '../../../../src/cli/connection/admin-session.ts';
 import { ClientCore } from '../../../../src/client/client-core.ts';
+import { LedgerError } from '../../../../src/protocol/errors.ts';
 import { Op, type ResponseBody } from '../../../../src/protocol/operations.ts';
 import { TestCluster } from '../../e2e/test-cluster.ts';
 
@@ -48,6 +49,20 @@ test.each(['topic move q --to b', 'cluster drain a', 'cluster remove a --force']
     });
   },
 );
+
+test.each(['topic move q --to b', 'cluster drain a'])('`%s` fails if delayed jobs stay behind', async (line) => {
+  const { cluster } = await withDelayedJobs(10);
+  const { askLeader } = ClientCore.prototype;
+  const spy = vi.spyOn(ClientCore.prototype, 'askLeader').mockImplementation(function (this: ClientCore, ...request) {
+    if (request[1] === Op.moveJobsOut) return Promise.reject(new LedgerError('DISK_FULL', 'the disk is full'));
+    return askLeader.apply(this, request);
+  });
+  const ran = await cluster.cli(...line.split(' ')).finally(() => spy.mockRestore());
+  expect(ran).toMatchObject({ exit: 1, stderr: expect.stringContaining('stay in a until you run') });
+
+  expect(await cluster.cli(...line.split(' '))).toMatchObject({ exit: 0 });
+  expect(await cluster.json('delay', 'list')).toMatchObject({ groups: [{}, { timers: 10 }] });
+});
 
 test('commands say what has moved, what waits, and what is given up', async () => {
   const { cluster, client } = await withDelayedJobs(1);
