@@ -422,6 +422,64 @@ describe('a job queue that was created twice', () => {
       assertApplied(await mergeTopics(portOf(cluster), 'mails'));
     }));
 
+  /** The visible topic has 2 queues in `a` and `b`, and the hidden one 8 in `b` and `c`. `b` stores one of them. */
+  async function shareGroup(cluster: Cluster, idInB: 3 | 7) {
+    for (const [id, own, queues] of [[3, 'a', 2] as const, [7, 'c', 8] as const]) {
+      const holding = id === idInB ? [own, 'b'] : [own];
+      await restartOnly(cluster, ...holding);
+      const record = planCreate('mails', [], { ...DEFAULT_TOPIC, queues }, [own, 'b'], id);
+      for (const name of holding) await coreOf(cluster).askLeader(name, Op.topicPut, record);
+    }
+    await restartOnly(cluster, ...GROUPS);
+  }
+
+  test('keeps the order of the visible keys if the hidden topic names more queues in one of their broker groups', () =>
+    simulate(1, GROUPS, async (cluster) => {
+      await shareGroup(cluster, 3);
+      const queue = cluster.client().jobs('mails');
+      const add = (body: string) => queue.addMany(Array.from('abcdefghijkl', (orderingKey) => ({ body, orderingKey })));
+      await add('paid');
+
+      const port = portOf(cluster);
+      const askLeader: typeof port.askLeader = async (brokerName, op, ...rest) => {
+        if (op === Op.topicSeal && brokerName === 'a') await cluster.sleep(40_000).then(() => add('shipped'));
+        return port.askLeader(brokerName, op, ...rest);
+      };
+      assertApplied(await mergeTopics({ ...port, askLeader }, 'mails'));
+
+      const ran: string[] = [];
+      const handler: JobHandler = async (job) => {
+        if (job.text() === 'paid') await cluster.sleep(20_000);
+        ran.push(job.text());
+      };
+      await queue.work(handler, { ordered: 'key', concurrency: 50 });
+      await cluster.sleep(60_000);
+      expect([ran.length, ran[0]]).toEqual([24, 'paid']);
+    }));
+
+  test('is not merged if those queues exist, because they would move the visible keys without a seal', () =>
+    simulate(1, GROUPS, async (cluster) => {
+      await shareGroup(cluster, 7);
+      await expect(mergeTopics(portOf(cluster), 'mails')).rejects.toThrow('have 2 and 8 queues in broker group b');
+    }));
+
+  test('is merged below feature level 14 only without delayed messages, and a refusal changes nothing', () =>
+    simulate(
+      1,
+      GROUPS,
+      async (cluster) => {
+        await createTwice(cluster);
+        await expect(mergeTopics(portOf(cluster), 'mails')).rejects.toThrow('ledgermq cluster upgrade');
+
+        await cluster.sleep(60_000);
+        const merged = await mergeTopics(portOf(cluster), 'mails');
+        assertApplied(merged);
+        expect(merged.record.placement).toEqual(GROUPS.map((brokerName) => ({ brokerName, queues: 8 })));
+        expect(await cluster.client().jobs('mails').counts()).toMatchObject({ waiting: 4 });
+      },
+      { featureLevelAutoRaise: 'off' },
+    ));
+
   test('is not merged if the priorities differ', () =>
     simulate(1, GROUPS, async (cluster) => {
       await createTwice(cluster, { ...DEFAULT_TOPIC, queues: 3, priorities: 3 });
