@@ -22,6 +22,7 @@ export class WaitingBatch {
   readonly bytes: Uint8Array;
   readonly #timers: Timers;
   readonly #storedMs: number;
+  #reader: BatchReader | undefined;
 
   constructor(timers: Timers, reference: DeliveryReference, entry: Uint8Array) {
     this.reference = reference;
@@ -58,8 +59,8 @@ export class WaitingBatch {
   open(): BatchReader | null {
     if (this.reference.count > MAX_CANCELLABLE_MESSAGES) return null;
     try {
-      const reader = new BatchReader(this.bytes, 0);
-      return reader.hasBodies ? reader : null;
+      this.#reader ??= new BatchReader(this.bytes, 0);
+      return this.#reader.hasBodies ? this.#reader : null;
     } catch (error) {
       if (error instanceof LedgerError) return null;
       throw error;

@@ -86,10 +86,7 @@ export const moveExpect = operation(241, {
   response: empty,
 });
 
-/**
- * A place in a walk over all timers: a delay level or a bucket of the wheel, and a unit there. A walk begins with
- * zeros.
- */
+/** A walk over all timers begins with zeros, and continues with the `next` of each answer. */
 const timerCursor = map({ list: u53, unit: u53 });
 export type TimerCursor = Value<typeof timerCursor>;
 
@@ -126,7 +123,7 @@ export const moveJobsOut = operation(242, {
     parcel: optional(map({ ...parcelFields, to: name })),
     /** Missing at the end of the walk. */
     next: optional(timerCursor),
-    /** Delayed jobs before `next` that stay. */
+    /** Delayed jobs that stay. The answers of a walk add up. */
     left: u53,
   }),
 });

@@ -5,7 +5,10 @@ import { command, field, flag, number, text } from '../../state/command.ts';
 export type LeavingJob = readonly [level: number, dueMs: number, timerPosition: number, batch: Uint8Array];
 
 export const MOVE_COMMANDS = {
-  /** Ends the timers that still wait, and keeps their jobs as a parcel. The entry has a reference for each job. */
+  /**
+   * Ends the timers that still wait, and keeps their jobs as a parcel. The entry has a reference for each job. From level
+   * 14, a job stays if an earlier one of its ordering key does.
+   */
   parcelPack: command(
     241,
     LevelOf.queueMoves,

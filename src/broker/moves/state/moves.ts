@@ -1,6 +1,8 @@
+import { findMessageProperty } from '../../../protocol/batch-keys.ts';
 import type { ErrorCode } from '../../../protocol/errors.ts';
 import { openPlaces } from '../../../protocol/open-places.ts';
 import { MAX_PARCEL_JOBS } from '../../../protocol/operations/moves.ts';
+import { Property } from '../../../protocol/properties.ts';
 import type { AppliedEntry } from '../../../replica/types.ts';
 import { msgIdOf } from '../../dedup/state/indexed-keys.ts';
 import type { JobKeys } from '../../dedup/state/job-keys.ts';
@@ -39,6 +41,7 @@ interface Arrival {
 
 interface Tables {
   readonly brokerName: string;
+  readonly featureLevel: number;
   readonly topics: Topics;
   readonly timers: Timers;
   readonly jobKeys: JobKeys;
@@ -183,11 +186,18 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
     if (this.parcels.has(topicId)) return 'NOT_READY';
     if (this.parcels.size >= StateLimits.maxParcels) return 'TOO_MANY';
 
+    // A job that is left out may still wait, with a later timer. The next ones of its key must not arrive before it.
+    const keepsOrder = this.#tables.featureLevel >= LevelOf.keyMoves;
+    const stayingKeys = new Set<string>();
     const taken = jobs.flatMap(([level, dueMs, timerPosition, batch], i): ParcelJob[] => {
       const reference = placed.references[i] as DeliveryReference;
       const timer = { topicId, level, dueMs, timerPosition };
-      if (!this.#tables.timers.takeOut(timer, reference, placed.referencePosition(i), entry.logTimeMs)) return [];
-      return [[msgIdOf(batch, 0), reference.queueId, new Uint8Array(batch)]];
+      const key = keepsOrder ? orderingKeyOf(batch) : null;
+      if (key !== null && stayingKeys.has(key)) return [];
+
+      const isTaken = this.#tables.timers.takeOut(timer, reference, placed.referencePosition(i), entry.logTimeMs);
+      if (!isTaken && key !== null) stayingKeys.add(key);
+      return isTaken ? [[msgIdOf(batch, 0), reference.queueId, new Uint8Array(batch)]] : [];
     });
     // A group that was restored from a backup has forgotten its last numbers, and `to` would take the parcel for a
     // repetition.
@@ -252,6 +262,11 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
     this.#duplicates = new Map(duplicates);
     for (const topicId of lenient) this.lenient.add(topicId);
   }
+}
+
+function orderingKeyOf(batch: Uint8Array): string | null {
+  const key = findMessageProperty(batch, 0, Property.shardingKey);
+  return key === null ? null : Buffer.from(key).toString();
 }
 
 function rowsOf<T>(table: Map<number, Map<string, T>>, topicId: number): Map<string, T> {

@@ -1,5 +1,6 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
+import { PendingCommands } from '../../../../src/broker/proposals/pending-commands.ts';
 import { LevelOf } from '../../../../src/broker/settings/state/feature-level.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { BatchFlag } from '../../../../src/protocol/record-batch.ts';
@@ -19,6 +20,7 @@ const recordOf = (version: number, queues: number) => ({
 const KEY = 'b';
 const BY_WHEEL = { flag: BatchFlag.delayMs, delay: 1_000 };
 const BY_LEVEL = { flag: BatchFlag.delayLevel, delay: 1 };
+const PACK = { to: 'broker-a', above: 0, cursor: { list: 0, unit: 0 }, purpose: 'keys' } as const;
 
 class Group extends SmallDisks {
   /** Stores a reminder in the topic `q`, which has two queues. */
@@ -36,8 +38,7 @@ class Group extends SmallDisks {
   /** The command's part. */
   async follow(): Promise<void> {
     const { delayed } = await this.ask(Op.moveStatus, { topic: 'q' });
-    const pack = { to: 'broker-a', above: 0, cursor: { list: 0, unit: 0 }, purpose: 'keys' } as const;
-    const id = this.broker.request(this.session, Op.moveJobsOut, { topic: 'q', stored: 0, pack });
+    const id = this.broker.request(this.session, Op.moveJobsOut, { topic: 'q', stored: 0, pack: PACK });
     await this.settle();
 
     const { number = 0, jobs = [] } = (await this.ask(Op.moveJobsOut, { topic: 'q', stored: 0 })).parcel ?? {};
@@ -71,6 +72,10 @@ test.each(DEFERRALS)('a held timer of %s outlasts days, trims and snapshots', as
   group.expectSameElsewhere();
 
   await group.follow();
+  // It arrives with a timer for the next millisecond.
+  group.broker.replica.passTime(1);
+  group.broker.clock.advance(1);
+  await group.settle();
   expect([group.sizes, group.state.keyMoves.holds.size]).toEqual([[0, 0, 1, 0], 0]);
   await group.check(1);
   expect([group.sizes, group.state.timers.wheel.pending]).toEqual([[0, 0, 1, 0], 0]);
@@ -92,6 +97,34 @@ test.each(DEFERRALS)(
     expect(group.sizes).toEqual([0, 0, 0, 0]);
   },
 );
+
+test('a message stays with an earlier one of its key whose timer is postponed while they are packed', async () => {
+  const group = await new Group().remind(0);
+  // The key `f` moves like KEY.
+  for (const orderingKey of [KEY, 'f']) {
+    const batch = makeBatch({ orderingKey, idLow: tagHash(orderingKey), deferral: { ...BY_WHEEL, delay: 30 * DAY } });
+    group.broker.sent(group.session, 'q', 0, batch);
+  }
+  await group.grow();
+
+  const { commit } = PendingCommands.prototype;
+  const gate = Promise.withResolvers<void>();
+  const held = vi.spyOn(PendingCommands.prototype, 'commit').mockImplementationOnce(function (
+    this: PendingCommands,
+    ...all
+  ) {
+    return gate.promise.then(() => commit.apply(this, all));
+  });
+  group.broker.request(group.session, Op.moveJobsOut, { topic: 'q', stored: 0, pack: PACK });
+  await group.settle();
+  expect(held.mock.calls[0]?.[0]).toMatchObject({ type: 'parcelPack', jobs: { length: 3 } });
+  held.mockRestore();
+
+  await group.check(1);
+  gate.resolve();
+  await group.settle();
+  expect((await group.ask(Op.moveJobsOut, { topic: 'q', stored: 0 })).parcel?.jobs).toHaveLength(1);
+});
 
 test('a message stays if no former layout gave its key that queue, as with a custom selector of 0.7.0', async () => {
   const group = await new Group().remind(1);

@@ -1,8 +1,9 @@
 import { expect, test, vi } from 'vitest';
 import { PendingCommands } from '../../../../src/broker/proposals/pending-commands.ts';
-import { Op } from '../../../../src/protocol/operations.ts';
+import type { TimerCursor } from '../../../../src/protocol/operations/moves.ts';
+import { Op, type ResponseBody } from '../../../../src/protocol/operations.ts';
 import { Perm } from '../../../../src/protocol/perm.ts';
-import { BatchFlag } from '../../../../src/protocol/record-batch.ts';
+import { BatchFlag, batchDelay } from '../../../../src/protocol/record-batch.ts';
 import { EntryType } from '../../../../src/replica/types.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import { DAY, SmallDisks } from '../retention/backlog/small-disks.ts';
@@ -10,18 +11,14 @@ import { DAY, SmallDisks } from '../retention/backlog/small-disks.ts';
 const idOf = (low: number): string => `0102030405060708${String(low).padStart(16, '0')}`;
 const RECORD = { topic: 'q', topicId: 7, perm: 6, messageType: 'normal', replication: 2, deleted: false } as const;
 const PACK = { to: 'broker-b', above: 0, cursor: { list: 0, unit: 0 } };
+const after = (delay: number) => ({ deferral: { flag: BatchFlag.delayMs, delay } });
 
 class Group extends SmallDisks {
-  /** Stores a batch of three jobs for 30 days in the topic `q`, and closes that. */
-  async leave(): Promise<this> {
+  /** Stores delayed batches in the topic `q`, and closes that. */
+  async leave(batches = [makeBatch({ count: 3, ...after(30 * DAY) })]): Promise<this> {
     const own = { brokerName: 'broker-a', queues: 1 };
     await this.ask(Op.topicPut, { ...RECORD, version: 1, placement: [own] });
-    this.broker.sent(
-      this.session,
-      'q',
-      0,
-      makeBatch({ count: 3, idLow: 0, deferral: { flag: BatchFlag.delayMs, delay: 30 * DAY } }),
-    );
+    for (const batch of batches) this.broker.sent(this.session, 'q', 0, batch);
     await this.ask(Op.topicPut, {
       ...RECORD,
       version: 2,
@@ -133,3 +130,43 @@ test('a group that has forgotten its parcels numbers the next one above those th
     expect(await home.waiting()).toBe(jobs);
   }
 });
+
+test('a job that arrives overdue does not overtake one of its key whose timer is still to be delivered', async () => {
+  const parcelOf = async (idLow: number) =>
+    (await new Group().leave([makeBatch({ idLow, orderingKey: 'k', ...after(idLow * 1_000) })])).pack(idLow);
+  const second = await parcelOf(2);
+  const home = await new Group().arrive();
+  home.receive(await parcelOf(1));
+  await home.settle();
+
+  home.broker.replica.passTime(3_000);
+  home.receive(second);
+  await home.settle();
+  await home.check(1);
+  expect(await home.read('q')).toEqual([1, 2]);
+});
+
+test('parcels take the jobs in the order of their due times, also if there are too many to sort at once', async () => {
+  const count = 34_000;
+  const delays = Array.from({ length: count }, (_, i) => DAY + ((i * 7_919) % count) * 100);
+  const old = new Group({ segments: 10_000 });
+  const { replica } = old.broker;
+  Object.assign(replica, { log: Buffer.concat([replica.log], 1_000 * count) });
+  await old.leave(delays.map((delay, idLow) => makeBatch({ idLow, ...after(delay) })));
+
+  const duesMs: number[] = [];
+  for (let cursor: TimerCursor | undefined = PACK.cursor, stored = 0; cursor !== undefined; ) {
+    const id = old.broker.request(old.session, Op.moveJobsOut, { topic: 'q', stored, pack: { ...PACK, cursor } });
+    while (!old.session.answers.has(id)) await old.settle();
+    const { parcel, next } = old.session.answers.get(id) as ResponseBody<'moveJobsOut'>;
+
+    let at = 0;
+    for (const { sizeBytes } of parcel?.jobs ?? []) {
+      duesMs.push(batchDelay(old.session.raws.get(id) as Uint8Array, at));
+      at += sizeBytes;
+    }
+    cursor = next;
+    stored = parcel?.number ?? 0;
+  }
+  expect([duesMs.length, duesMs.findIndex((dueMs, i) => dueMs <= (duesMs[i - 1] ?? 0))]).toEqual([count, -1]);
+}, 60_000);
