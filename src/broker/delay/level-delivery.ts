@@ -12,6 +12,7 @@ import {
   type WaitingUnit,
   withoutCancelled,
 } from './waiting-references.ts';
+import type { WheelDelivery } from './wheel-delivery.ts';
 
 /** Maximum number of references in one entry: 64 KiB. */
 const REFERENCES_PER_ENTRY = 1_024;
@@ -20,6 +21,8 @@ const REFERENCES_PER_ENTRY = 1_024;
  * due at once.
  */
 const REFERENCES_WITHOUT_TURN = 16;
+/** Time until the next look while the wheel has earlier timers to deliver. */
+const WHEEL_WAIT_MS = 5;
 
 /** What the leader has found out about the holds of topics, when it had applied the entry `asOf`. */
 interface Held {
@@ -34,17 +37,25 @@ export class LevelDelivery implements ProposalSource {
   readonly #level: number;
   readonly #context: BrokerContext;
   readonly #references: WaitingReferences;
+  readonly #wheel: WheelDelivery;
   #units: UnitBatch | null = null;
   /** End of the last proposed range, while entries are in flight. */
   #proposedTo = 0;
   /** Log time at which the first waiting message that is not proposed yet is due; −1 if there is none. */
   nextDueMs = -1;
 
-  constructor(level: number, context: BrokerContext, commands: PendingCommands, references: WaitingReferences) {
+  constructor(
+    level: number,
+    context: BrokerContext,
+    commands: PendingCommands,
+    references: WaitingReferences,
+    wheel: WheelDelivery,
+  ) {
     this.name = `delay level ${level}`;
     this.#level = level;
     this.#context = context;
     this.#references = references;
+    this.#wheel = wheel;
     this.loop = new ProposalLoop(context, commands, this);
   }
 
@@ -77,11 +88,30 @@ export class LevelDelivery implements ProposalSource {
     const held = this.#context.state.keyMoves.holds.size > 0 ? await this.#heldOf(ready) : null;
     // The reads of several levels can end in the same turn.
     if (isLarge && (typeof found !== 'number' || ready !== references)) await this.#context.scheduler.pause('request');
-    if (this.#continuesAt(from)) this.#propose(from, read, units, ready, held);
-    return true;
+    if (!this.#continuesAt(from)) return true;
+
+    const count = this.#countBehindWheel(read, ready);
+    if (count > 0) this.#propose(from, read, units.slice(0, count), ready.slice(0, count), held);
+    else this.loop.sleepUntil(this.#context.replica.logTimeMs() + WHEEL_WAIT_MS);
+    return count > 0;
   }
 
   restart(): void {}
+
+  /**
+   * A message that has followed its key waits in the wheel, even if it was sent with a level. So in a topic whose keys
+   * have moved, a level must not get ahead of the wheel, for example when both are overdue after an election.
+   * @returns the number of leading references that cannot overtake such a message
+   */
+  #countBehindWheel({ logTimeMs }: UnitBatch, references: readonly DeliveryReference[]): number {
+    const { keyMoves, timers } = this.#context.state;
+    const storedBeforeMs = this.#wheel.passedUntilMs() - timers.levels.waitMs(this.#level);
+    const first = references.findIndex(
+      ({ attempts, topicId }, i) =>
+        (logTimeMs[i] as number) >= storedBeforeMs && attempts === 0 && keyMoves.formerLayouts(topicId).length > 0,
+    );
+    return first < 0 ? references.length : first;
+  }
 
   async #heldOf(references: readonly DeliveryReference[]): Promise<Held> {
     const asOf = this.#context.state.appliedIndex;

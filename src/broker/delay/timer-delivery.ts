@@ -99,7 +99,8 @@ export class TimerDelivery implements TimersListener, Lifecycle {
 
   #level(level: number): LevelDelivery {
     while (this.#levels.length < level) {
-      this.#levels.push(new LevelDelivery(this.#levels.length + 1, this.#context, this.#commands, this.#references));
+      const next = this.#levels.length + 1;
+      this.#levels.push(new LevelDelivery(next, this.#context, this.#commands, this.#references, this.#wheel));
     }
     return this.#levels[level - 1] as LevelDelivery;
   }

@@ -52,6 +52,11 @@ export class ProposalLoop implements Deadline {
     this.#source = source;
   }
 
+  /** No entry is in flight, and the source is not building one. */
+  get isIdle(): boolean {
+    return !this.#running && this.inFlight === 0;
+  }
+
   due(): void {
     if (this.inFlight === 0) this.#cause = null;
     this.run();
