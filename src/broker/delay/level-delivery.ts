@@ -1,12 +1,12 @@
 import { UnitBatch } from '../../log/indexes/consume-queue-types.ts';
 import type { BrokerContext } from '../context.ts';
-import { heldWaitsMs } from '../moves/held-timers.ts';
+import { heldPostponements } from '../moves/held-timers.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { ProposalLoop, type ProposalSource, proposableLogTimeMs } from '../proposals/proposal-loop.ts';
 import type { DeliveryReference } from '../references/state/delivery.ts';
 import type { PlainCommand } from '../state/commands.ts';
 import {
-  postponedOf,
+  type Postponement,
   releasedBy,
   type WaitingReferences,
   type WaitingUnit,
@@ -27,7 +27,7 @@ const WHEEL_WAIT_MS = 5;
 /** What the leader has found out about the holds of topics, when it had applied the entry `asOf`. */
 interface Held {
   readonly asOf: number;
-  readonly waitsMs: readonly number[];
+  readonly postponed: readonly (Postponement | undefined)[];
 }
 
 /** Delivers the messages of one level's queue, at the leader. Continues from the replicated offset. */
@@ -115,7 +115,7 @@ export class LevelDelivery implements ProposalSource {
 
   async #heldOf(references: readonly DeliveryReference[]): Promise<Held> {
     const asOf = this.#context.state.appliedIndex;
-    return { asOf, waitsMs: await heldWaitsMs(this.#context, this.#references, references) };
+    return { asOf, postponed: await heldPostponements(this.#context, this.#references, references) };
   }
 
   /** During a wait, earlier entries may have failed, or the leadership may have ended and come back. */
@@ -156,8 +156,8 @@ export class LevelDelivery implements ProposalSource {
     held: Held | null,
   ): void {
     const { state, metrics, replica } = this.#context;
-    const postponed = postponedOf(all, held?.waitsMs ?? []);
-    const { units: taken, references, cancelled } = withoutCancelled(found, all, state.timers.cancelled, postponed);
+    const postponed = held?.postponed ?? [];
+    const { units: taken, references, waitsMs, cancelled } = withoutCancelled(all, state.timers.cancelled, postponed);
     const units = found.slice(0, taken);
     const last = taken - 1;
     const delayMs = state.timers.levels.waitMs(this.#level);
@@ -172,15 +172,11 @@ export class LevelDelivery implements ProposalSource {
     const command: PlainCommand =
       held === null
         ? { type: 'delayLevelDue', ...range }
-        : {
-            type: 'delayLevelPostpone',
-            ...range,
-            asOf: held.asOf,
-            waitsMs: references.map((each) => postponed.get(each) ?? 0),
-          };
+        : { type: 'delayLevelPostpone', ...range, asOf: held.asOf, waitsMs };
     this.loop.propose(command, references, (error) => {
       if (error !== null) return;
-      const waiting = references.reduce((sum, each) => sum + (postponed.has(each) ? each.count : 0), 0);
+      // The messages that were split off are subtracted from their batch.
+      const waiting = references.reduce((sum, { count }, i) => sum + Math.sign(waitsMs[i] ?? 0) * count, 0);
       metrics.delayedDelivered(to - from - waiting, replica.logTimeMs() - firstDueMs);
     });
   }

@@ -1,7 +1,7 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import type { BrokerContext } from '../context.ts';
 import { BUCKET_MS } from '../delay/state/timer-wheel.ts';
-import type { WaitingReferences } from '../delay/waiting-references.ts';
+import type { Postponement, WaitingReferences } from '../delay/waiting-references.ts';
 import type { DeliveryReference } from '../references/state/delivery.ts';
 import type { BrokerStateMachine } from '../state/state-machine.ts';
 import type { TopicState } from '../topics/state/topics.ts';
@@ -17,10 +17,12 @@ import { batchesOf, type WaitingBatch } from './waiting-batch.ts';
 const FIRST_LOOK_MS = 1_000;
 const LONGEST_LOOK_MS = BUCKET_MS;
 
+const hasMoved = (batch: WaitingBatch, queues: KeyQueues, i: number): boolean =>
+  'orderingKeyHash' in (batch.keyMove(queues, i)?.key ?? {});
+
 /** Whether the hold keeps a batch back. In its old queue, a message would run beside the later ones of its key. */
 export function isHeld(batch: WaitingBatch, queues: KeyQueues): boolean {
-  const hasMoved = (i: number): boolean => 'orderingKeyHash' in (batch.keyMove(queues, i)?.key ?? {});
-  return batch.indexes().some(hasMoved) && batch.open() !== null;
+  return batch.indexes().some((i) => hasMoved(batch, queues, i)) && batch.open() !== null;
 }
 
 /**
@@ -36,16 +38,17 @@ export function checkMayRunEarly(state: BrokerStateMachine, topic: TopicState, b
 }
 
 /**
- * @returns for each due timer, how much longer it must wait for its parcel; 0: it can be delivered
+ * The messages of a held batch that need not move are delivered, or later ones of their keys would overtake them.
+ * @returns for each due timer, how it waits for its parcel; undefined: it can be delivered
  * @throws as WaitingReferences.entriesOf()
  */
-export async function heldWaitsMs(
+export async function heldPostponements(
   context: BrokerContext,
   waiting: WaitingReferences,
   references: readonly DeliveryReference[],
-): Promise<number[]> {
+): Promise<(Postponement | undefined)[]> {
   const { replica, state } = context;
-  const waitsMs = references.map(() => 0);
+  const postponements = references.map((): Postponement | undefined => undefined);
   const timers = references.map((reference, at) => ({ reference, at }));
   const sends = timers.filter(({ reference }) => reference.attempts === 0);
 
@@ -56,8 +59,11 @@ export async function heldWaitsMs(
     for await (const [{ at }, batch] of batchesOf(context, waiting, own)) {
       if (!isHeld(batch, queues)) continue;
       const overdueMs = Math.floor(replica.logTimeMs() - batch.askedDueMs);
-      waitsMs[at] = Math.min(Math.max(FIRST_LOOK_MS, overdueMs), LONGEST_LOOK_MS);
+      postponements[at] = {
+        waitMs: Math.min(Math.max(FIRST_LOOK_MS, overdueMs), LONGEST_LOOK_MS),
+        except: batch.indexes().filter((i) => !hasMoved(batch, queues, i)),
+      };
     }
   }
-  return waitsMs;
+  return postponements;
 }

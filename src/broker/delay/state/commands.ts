@@ -29,6 +29,9 @@ const cancelFields = { position: number, messageIndex: number, level: number, du
 const cancelInFields = { ...cancelFields, topicId: number, timerPosition: number };
 const sliceFields = { units: field<readonly number[]>(), slices: field<readonly number[]>() };
 
+/** In `waitsMs`, from feature level 14: the message is placed, and the postponed timer of its batch leaves it out. */
+export const SPLIT_OFF = -1;
+
 export const DELAY_COMMANDS = {
   /** The delay of each level, level 1 first, ms. */
   delayLevelsSet: command(20, LevelOf.delays, {

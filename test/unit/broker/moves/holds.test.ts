@@ -1,8 +1,10 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { expect, test, vi } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { StateLimits } from '../../../../src/broker/limits.ts';
 import { PendingCommands } from '../../../../src/broker/proposals/pending-commands.ts';
 import { LevelOf } from '../../../../src/broker/settings/state/feature-level.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
+import { Property } from '../../../../src/protocol/properties.ts';
 import { BatchFlag } from '../../../../src/protocol/record-batch.ts';
 import { tagHash } from '../../../../src/protocol/tag-hash.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
@@ -97,6 +99,49 @@ test.each(DEFERRALS)(
     expect(group.sizes).toEqual([0, 0, 0, 0]);
   },
 );
+
+describe.each(DEFERRALS)('the messages of a held batch of %s whose key stays', (_, deferral) => {
+  async function heldBatch(): Promise<Group> {
+    const group = new Group();
+    await group.ask(Op.topicPut, recordOf(1, 2));
+    const properties = ['d', KEY, 'd'].map((key): [string, string][] => [[Property.shardingKey, key]]);
+    group.broker.sent(group.session, 'q', 0, makeBatch({ properties, deferral }));
+    await group.grow();
+    return group;
+  }
+
+  async function expectEachOnce(group: Group): Promise<void> {
+    group.expectSameElsewhere();
+    await group.follow();
+    await group.check(2);
+    const { cancelled, wheel } = group.state.timers;
+    expect([group.sizes, wheel.pending, cancelled.messages]).toEqual([[2, 0, 1, 0], 0, 0]);
+  }
+
+  test('are delivered once, although the batch waits through trims', async () => {
+    const group = await heldBatch();
+    for (let round = 0; round < 3; round++) {
+      group.fill(3);
+      await group.check(4);
+    }
+    expect(group.deletedSegments).toBeGreaterThan(0);
+    expect(group.sizes).toEqual([2, 0, 0, 0]);
+    await expectEachOnce(group);
+  });
+
+  test('wait with it while the topic has no room for cancellations', async () => {
+    const { maxCancelledMessagesSinceV10 } = StateLimits;
+    const restore = () => void Object.assign(StateLimits, { maxCancelledMessagesSinceV10 });
+    onTestFinished(restore);
+    Object.assign(StateLimits, { maxCancelledMessagesSinceV10: 0 });
+
+    const group = await heldBatch();
+    await group.check(1);
+    expect(group.sizes).toEqual([0, 0, 0, 0]);
+    restore();
+    await expectEachOnce(group);
+  });
+});
 
 test('a message stays with an earlier one of its key whose timer is postponed while they are packed', async () => {
   const group = await new Group().remind(0);
