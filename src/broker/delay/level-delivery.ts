@@ -41,6 +41,8 @@ export class LevelDelivery implements ProposalSource {
   #units: UnitBatch | null = null;
   /** End of the last proposed range, while entries are in flight. */
   #proposedTo = 0;
+  /** Due time of the first message while it waits for the wheel, which saves reading it at each look; else −1. */
+  #behindWheelMs = -1;
   /** Log time at which the first waiting message that is not proposed yet is due; −1 if there is none. */
   nextDueMs = -1;
 
@@ -70,6 +72,9 @@ export class LevelDelivery implements ProposalSource {
       this.nextDueMs = -1;
       return false;
     }
+    if (this.#behindWheelMs >= this.#wheel.passedUntilMs()) return this.#awaitWheel();
+    this.#behindWheelMs = -1;
+
     this.#units ??= new UnitBatch(REFERENCES_PER_ENTRY);
     const read = this.#units;
     let found = queue.index.readUnits(from, REFERENCES_WITHOUT_TURN + 1, read);
@@ -91,12 +96,21 @@ export class LevelDelivery implements ProposalSource {
     if (!this.#continuesAt(from)) return true;
 
     const count = this.#countBehindWheel(read, ready);
-    if (count > 0) this.#propose(from, read, units.slice(0, count), ready.slice(0, count), held);
-    else this.loop.sleepUntil(this.#context.replica.logTimeMs() + WHEEL_WAIT_MS);
-    return count > 0;
+    if (count === 0) {
+      this.#behindWheelMs = this.nextDueMs;
+      return this.#awaitWheel();
+    }
+
+    this.#propose(from, read, units.slice(0, count), ready.slice(0, count), held);
+    return true;
   }
 
   restart(): void {}
+
+  #awaitWheel(): false {
+    this.loop.sleepUntil(this.#context.replica.logTimeMs() + WHEEL_WAIT_MS);
+    return false;
+  }
 
   /**
    * A message that has followed its key waits in the wheel, even if it was sent with a level. So in a topic whose keys

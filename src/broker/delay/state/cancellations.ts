@@ -1,4 +1,4 @@
-import { isWithinShare } from '../../../base/fair-share.ts';
+import { isWithinShare, largestShare } from '../../../base/fair-share.ts';
 import { lastWhere } from '../../../base/sorted.ts';
 import { SortedRows } from '../../../base/sorted-rows.ts';
 import type { Budget, Task } from '../../../base/task.ts';
@@ -40,6 +40,15 @@ export class Cancellations {
   hasRoomFor(topicId: number): boolean {
     if (topicId === NO_TOPIC) return this.messages < StateLimits.maxCancelledMessages;
     return isWithinShare(this.#counts.get(topicId) ?? 0, 1, this.messages, StateLimits.maxCancelledMessagesSinceV10);
+  }
+
+  /**
+   * The rows of a held batch stay until its other messages have left, and these need rows, too. So the messages that
+   * are split off get only half of the share, or the hold could never end.
+   */
+  hasRoomToSplit(topicId: number): boolean {
+    const own = this.#counts.get(topicId) ?? 0;
+    return 2 * own < largestShare(this.messages - own, StateLimits.maxCancelledMessagesSinceV10);
   }
 
   clear(): void {

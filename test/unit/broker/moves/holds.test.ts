@@ -1,8 +1,11 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { bucketOf } from '../../../../src/broker/delay/state/timer-wheel.ts';
+import { WaitingReferences } from '../../../../src/broker/delay/waiting-references.ts';
 import { StateLimits } from '../../../../src/broker/limits.ts';
 import { PendingCommands } from '../../../../src/broker/proposals/pending-commands.ts';
 import { LevelOf } from '../../../../src/broker/settings/state/feature-level.ts';
+import type { QueueState } from '../../../../src/broker/topics/state/topics.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { Property } from '../../../../src/protocol/properties.ts';
 import { BatchFlag } from '../../../../src/protocol/record-batch.ts';
@@ -49,6 +52,14 @@ class Group extends SmallDisks {
     await this.settle();
     await this.ask(Op.moveJobsOut, { topic: 'q', stored: number });
     await this.ask(Op.moveSettle, { topic: 'q', hold: delayed?.hold ?? 0 });
+  }
+
+  async pass(ms: number): Promise<void> {
+    for (let passed = 0; passed < ms; passed += 100) {
+      this.broker.replica.passTime(100);
+      this.broker.clock.advance(100);
+      await this.settle();
+    }
   }
 
   /** The number of messages in each queue. */
@@ -140,6 +151,68 @@ describe.each(DEFERRALS)('the messages of a held batch of %s whose key stays', (
     expect(group.sizes).toEqual([0, 0, 0, 0]);
     restore();
     await expectEachOnce(group);
+  });
+});
+
+test('the messages that were split off leave room for those that must move', async () => {
+  const { maxCancelledMessagesSinceV10 } = StateLimits;
+  onTestFinished(() => void Object.assign(StateLimits, { maxCancelledMessagesSinceV10 }));
+  Object.assign(StateLimits, { maxCancelledMessagesSinceV10: 20 });
+
+  const group = new Group();
+  await group.ask(Op.topicPut, recordOf(1, 2));
+  const properties = ['d', KEY, 'd'].map((key): [string, string][] => [[Property.shardingKey, key]]);
+  for (let i = 0; i < 9; i++) {
+    const deferral = { ...BY_WHEEL, delay: 100 * (i + 1) };
+    group.broker.sent(group.session, 'q', 0, makeBatch({ properties, deferral, idLow: 3 * i }));
+  }
+  await group.grow();
+  await group.pass(1_000);
+
+  const id = group.broker.request(group.session, Op.moveJobsOut, { topic: 'q', stored: 0, pack: PACK });
+  await group.settle();
+  expect(group.session.answers.get(id)).toMatchObject({ parcel: { number: 1 } });
+});
+
+describe('a level that waits for the wheel', () => {
+  /** A new leader cannot read the bucket of one timer. The level's message is due after one second. */
+  async function withUnreadable(delayMs: number): Promise<Group> {
+    const group = new Group();
+    await group.ask(Op.topicPut, recordOf(1, 2));
+    await group.grow();
+    await group.follow();
+    for (const deferral of [{ ...BY_WHEEL, delay: 900 }, { ...BY_WHEEL, delay: delayMs }, BY_LEVEL]) {
+      group.broker.sent(group.session, 'q', 0, makeBatch({ deferral }));
+    }
+
+    const { replica } = group.broker;
+    const { index } = group.state.timers.wheel.known(bucketOf(replica.logTimeMs() + delayMs)) as QueueState;
+    vi.spyOn(index, 'readUnits').mockRejectedValue(new Error('EIO'));
+    onTestFinished(() => void vi.restoreAllMocks());
+
+    await group.pass(500);
+    replica.follow(replica.role().term + 1);
+    replica.leadReady();
+    await group.settle();
+    return group;
+  }
+
+  test('does not keep it asleep while a later bucket cannot be read', async () => {
+    const group = await withUnreadable(3_600_000);
+    await group.pass(3_000);
+    expect(group.sizes).toEqual([2, 0, 0, 0]);
+  });
+
+  test('reads its messages again only when the wheel has passed them', async () => {
+    const group = await withUnreadable(900);
+    await group.pass(600);
+    const reads = vi.spyOn(WaitingReferences.prototype, 'of');
+    await group.pass(1_000);
+    expect([group.sizes, reads.mock.calls.length]).toEqual([[0, 0, 0, 0], 0]);
+
+    vi.restoreAllMocks();
+    await group.pass(1_200);
+    expect(group.sizes).toEqual([3, 0, 0, 0]);
   });
 });
 
