@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { FAULTS, faultKind, goTogether, parseFaults } from './faults/catalogue.ts';
 import { LONG_HOLD_TIMES, makeSchedule, OPENING_MS, plannedCounts } from './schedule.ts';
@@ -7,8 +7,8 @@ const names = FAULTS.map(({ name }) => name);
 const seeds = fc.integer({ min: 0, max: 2 ** 31 });
 
 describe('the schedule of faults', () => {
-  test('is a function of seed, minutes and faults', () => {
-    fc.assert(
+  test('is a function of seed, minutes and faults', async () => {
+    await fc.assert(
       fc.property(
         seeds,
         fc.integer({ min: 1, max: 40 }),
@@ -22,8 +22,8 @@ describe('the schedule of faults', () => {
     expect(makeSchedule(1, 3, names)).not.toEqual(makeSchedule(2, 3, names));
   });
 
-  test('has every fault at least ten times in 30 minutes', () => {
-    fc.assert(
+  test('has every fault at least ten times in 30 minutes', async () => {
+    await fc.assert(
       fc.property(seeds, (seed) => {
         expect(Math.min(...plannedCounts(makeSchedule(seed, 30, names)).values())).toBeGreaterThanOrEqual(10);
       }),
@@ -31,8 +31,8 @@ describe('the schedule of faults', () => {
     );
   });
 
-  test('has nearly every fault in 3 minutes', () => {
-    fc.assert(
+  test('has nearly every fault in 3 minutes', async () => {
+    await fc.assert(
       fc.property(seeds, (seed) => {
         const planned = [...plannedCounts(makeSchedule(seed, 3, names)).values()].filter((count) => count > 0);
         expect(planned.length).toBeGreaterThanOrEqual(names.length - 6);
@@ -41,8 +41,8 @@ describe('the schedule of faults', () => {
     );
   });
 
-  test('keeps to what may be together, to its time, and to time without faults', () => {
-    fc.assert(
+  test('keeps to what may be together, to its time, and to time without faults', async () => {
+    await fc.assert(
       fc.property(
         seeds,
         fc.integer({ min: 1, max: 20 }),

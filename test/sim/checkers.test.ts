@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { Request } from '../../src/protocol/frame.ts';
 import { Op, type RequestBody } from '../../src/protocol/operations.ts';
@@ -80,12 +80,12 @@ function caught(checker: string, act: () => void): void {
 const messagesOf = (history: History, seen: Seen): Seen[] => history.queues.get(seen.queue)?.messages as Seen[];
 
 describe('checkers of the final log', () => {
-  test('a right history passes them all', () => {
-    fc.assert(fc.property(rightHistory, (history) => checkAll(history)));
+  test('a right history passes them all', async () => {
+    await fc.assert(fc.property(rightHistory, (history) => checkAll(history)));
   });
 
-  test('lost: an acknowledged message that is missing or replaced', () => {
-    fc.assert(
+  test('lost: an acknowledged message that is missing or replaced', async () => {
+    await fc.assert(
       fc.property(historyAndPlace, fc.boolean(), ({ history, victim }, replaced) => {
         const messages = messagesOf(history, victim);
         if (replaced) messages[victim.offset] = { ...victim, identity: 'another' };
@@ -107,8 +107,8 @@ describe('checkers of the final log', () => {
     caught('lost', () => checkLost([{ queue: 't/0', offset: 5, identity: 'a' }], { queues }));
   });
 
-  test('duplicated: a message stored again, under its id or under another', () => {
-    fc.assert(
+  test('duplicated: a message stored again, under its id or under another', async () => {
+    await fc.assert(
       fc.property(historyAndPlace, fc.boolean(), ({ history, victim }, sameId) => {
         const messages = messagesOf(history, victim);
         messages.push({ ...victim, offset: messages.length, identity: sameId ? victim.identity : 'new id' });
@@ -117,8 +117,8 @@ describe('checkers of the final log', () => {
     );
   });
 
-  test('reordered: two messages of one key change places, or a key moves to another queue', () => {
-    fc.assert(
+  test('reordered: two messages of one key change places, or a key moves to another queue', async () => {
+    await fc.assert(
       fc.property(rightHistory, (history) => {
         for (const queue of history.queues.values()) {
           const [first] = queue.messages;
@@ -147,8 +147,8 @@ describe('checkers of the final log', () => {
     caught('reordered', () => checkReordered({ queues }));
   });
 
-  test('offset gap: an offset is left out or given twice', () => {
-    fc.assert(
+  test('offset gap: an offset is left out or given twice', async () => {
+    await fc.assert(
       fc.property(historyAndPlace, fc.constantFrom(-1, 1), ({ history, victim }, by) => {
         messagesOf(history, victim)[victim.offset] = { ...victim, offset: victim.offset + by };
         caught('offset gap', () => checkOffsetGap({ queues: history.queues }));
@@ -156,8 +156,8 @@ describe('checkers of the final log', () => {
     );
   });
 
-  test('not identical: one byte differs where two logs overlap', () => {
-    fc.assert(
+  test('not identical: one byte differs where two logs overlap', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ minLength: 2, maxLength: 200 }), fc.nat(), fc.nat(), (bytes, at, skip) => {
         const start = skip % bytes.length;
         const part = { replicaId: 2, startPosition: 100 + start, bytes: bytes.slice(start) };
@@ -172,8 +172,8 @@ describe('checkers of the final log', () => {
 });
 
 describe('checkers that watch a run', () => {
-  test('fabricated: never sent, or damaged', () => {
-    fc.assert(
+  test('fabricated: never sent, or damaged', async () => {
+    await fc.assert(
       fc.property(historyAndPlace, ({ history, victim }) => {
         const checker = new FabricatedChecker();
         const all = [...history.queues.values()].flatMap((queue) => queue.messages);
@@ -187,8 +187,8 @@ describe('checkers that watch a run', () => {
     );
   });
 
-  test('readers disagree; uncommitted shown', () => {
-    fc.assert(
+  test('readers disagree; uncommitted shown', async () => {
+    await fc.assert(
       fc.property(historyAndPlace, ({ history, victim }) => {
         const checker = new ReadersChecker();
         for (const queue of history.queues.values())
@@ -201,8 +201,8 @@ describe('checkers that watch a run', () => {
     );
   });
 
-  test('offset gone back: a fetch shows less than what was acknowledged before it began', () => {
-    fc.assert(
+  test('offset gone back: a fetch shows less than what was acknowledged before it began', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.nat({ max: 1000 }), { minLength: 1 }), fc.integer({ min: 1, max: 5 }), (steps, by) => {
         const checker = new OffsetBackChecker();
         let offset = 0;
@@ -219,8 +219,8 @@ describe('checkers that watch a run', () => {
     );
   });
 
-  test('two leaders of one term', () => {
-    fc.assert(
+  test('two leaders of one term', async () => {
+    await fc.assert(
       fc.property(fc.uniqueArray(fc.integer({ min: 1, max: 50 }), { minLength: 1 }), (terms) => {
         const checker = new LeadersChecker();
         for (const term of terms) checker.leads(term % 3, term);

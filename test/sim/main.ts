@@ -211,6 +211,6 @@ if (values.worker !== undefined) {
   const step = integer(values.worker, 'worker');
   const seeds = [...seedRange(integer(values.start, 'start'), integer(values.seeds, 'seeds'), step)];
   await inThis(seeds, (outcome) => process.send?.(outcome));
-  process.disconnect();
+  process.disconnect?.();
 } else if (values.seed !== undefined) await one(integer(values.seed, 'seed'));
 else await many(integer(values.start, 'start'), integer(values.seeds, 'seeds'));

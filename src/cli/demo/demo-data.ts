@@ -19,13 +19,13 @@ export interface DemoPackage {
 
 export const FLIGHT_DATA: DemoPackage = {
   name: 'vega-datasets',
-  version: '3.2.1',
+  version: '3.3.1',
   file: 'data/flights-3m.parquet',
   what: 'the flight data (18 MB, only once)',
 };
 export const PARQUET_READER: DemoPackage = {
   name: 'hyparquet',
-  version: '1.31.5',
+  version: '1.35.6',
   file: 'src/index.js',
   what: 'a reader of Parquet files (only once)',
 };

@@ -1,4 +1,4 @@
-import type { MessagePort } from 'node:worker_threads';
+import type { Worker } from 'node:worker_threads';
 import { realTimers } from '../../io/node/real-time.ts';
 
 /** Moving memory to another thread costs more than copying this much. */
@@ -8,11 +8,11 @@ const MIN_MOVED_BYTES = 64 * 1024;
  * Sends the messages of one turn of the event loop to another thread as one list: waking it costs more than a message.
  */
 export class Outbox<Message> {
-  readonly #port: Pick<MessagePort, 'postMessage'>;
+  readonly #port: Pick<Worker, 'postMessage'>;
   #messages: Message[] = [];
   #moved: ArrayBuffer[] = [];
 
-  constructor(port: Pick<MessagePort, 'postMessage'>) {
+  constructor(port: Pick<Worker, 'postMessage'>) {
     this.#port = port;
   }
 

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test, vi } from 'vitest';
 import { SortedRows } from '../../../src/base/sorted-rows.ts';
 import { atOnce, NO_LIMIT } from '../../../src/base/task.ts';
@@ -16,8 +16,8 @@ const change = fc.record({
   count: fc.constantFrom(1, 3, 511, 512, 513, 1_500),
 });
 
-test.each([1, 3])('a table of %i columns has the rows that a Map has after the same changes', (columns) => {
-  fc.assert(
+test.each([1, 3])('a table of %i columns has the rows that a Map has after the same changes', async (columns) => {
+  await fc.assert(
     fc.property(fc.array(change, { minLength: 5, maxLength: 20 }), (changes) => {
       const table = new SortedRows(columns);
       const model = new Map<number, number[]>();

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { Membership, Message, ReplicaId } from '../../../src/raft/types.ts';
 import { configOf, lastIndexOf, Replica, type SnapshotPayload, type TaggedGroup } from '../../unit/raft/harness.ts';
@@ -418,8 +418,8 @@ function run(seed: number, size: number, learners: number, events: number, chang
 }
 
 describe('raft under a hostile net', () => {
-  test('election safety, leader append-only, log matching, leader completeness, state machine safety; then liveness', () => {
-    fc.assert(
+  test('election safety, leader append-only, log matching, leader completeness, state machine safety; then liveness', async () => {
+    await fc.assert(
       fc.property(
         fc.integer(),
         fc.constantFrom(3, 3, 4, 5),
@@ -442,9 +442,9 @@ describe('raft under a hostile net', () => {
     expect(totals.reads).toBeGreaterThan(100);
   });
 
-  test('the same while the membership changes: 1 to 5 voters, learners, joint memberships, leaders that remove themselves', () => {
+  test('the same while the membership changes: 1 to 5 voters, learners, joint memberships, leaders that remove themselves', async () => {
     const before = totals.changes;
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.integer(),
         fc.constantFrom(1, 2, 3),

@@ -147,7 +147,8 @@ function grpc(method: string): Conversation {
   return async (port, usesTls) => {
     const socket = usesTls ? connectTls({ host: HOST, port, ca: ca.cert, ALPNProtocols: ['h2'] }) : connect(port, HOST);
     // On a TLS socket of its own, Node's client misses a reset that meets its first write, and waits for ever.
-    const createConnection = () => Duplex.from({ readable: socket, writable: socket }).on('error', () => {});
+    // Node's types know only a pair of web streams.
+    const createConnection = () => Duplex.from({ readable: socket, writable: socket } as never).on('error', () => {});
     const session = connectHttp2(`http://${HOST}:${port}`, { createConnection }).on('error', () => {});
     const call = session.request({ ':method': 'POST', ':path': `/apache.rocketmq.v2.MessagingService/${method}` });
     let heard = '';

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { HistoryLine, ReadRun } from '../history.ts';
 import { type CheckContext, checkHistory } from './check.ts';
@@ -23,8 +23,8 @@ const found = (lines: readonly ModelLine[]): string[] =>
     .map(({ name }) => name);
 
 describe('checkers', () => {
-  test('right histories are valid', () => {
-    fc.assert(
+  test('right histories are valid', async () => {
+    await fc.assert(
       fc.property(fc.integer(), fc.integer({ min: 20, max: 600 }), (seed, steps) => {
         const { lines } = new ModelHistory(seed, steps);
         const result = check(lines);
@@ -35,9 +35,9 @@ describe('checkers', () => {
     expect(check(new ModelHistory(3, STEPS).lines)).toMatchObject({ verdict: 'valid', reasons: [] });
   });
 
-  test.each(WRONGS)('$checker: $name, found by that checker and no other', ({ checker, spoil }) => {
+  test.each(WRONGS)('$checker: $name, found by that checker and no other', async ({ checker, spoil }) => {
     let spoilt = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(fc.integer(), (seed) => {
         const model = new ModelHistory(seed, STEPS);
         const lines = spoil(model);

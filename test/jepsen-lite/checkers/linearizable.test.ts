@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { linearizable, type TimedOperation } from './linearizable.ts';
 import { TOPIC_MODEL, type TopicOperation, type TopicState } from './topic-metadata.ts';
@@ -59,9 +59,9 @@ const timed: fc.Arbitrary<TimedOperation<TopicOperation>> = fc
   });
 
 describe('linearizability of topic metadata', () => {
-  test('says what trying every order says', () => {
+  test('says what trying every order says', async () => {
     const verdicts = { true: 0, false: 0 };
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(timed, { minLength: 1, maxLength: 6 }), (operations) => {
         const expected = bruteForce(operations);
         verdicts[`${expected}`]++;

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 
 /**
  * Property tests use the same cases in every run. With random cases, a rare failure would seem to come from an

@@ -1,18 +1,13 @@
 import * as api from '@opentelemetry/api';
 import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks';
-import {
-  BasicTracerProvider,
-  InMemorySpanExporter,
-  type ReadableSpan,
-  SimpleSpanProcessor,
-} from '@opentelemetry/sdk-trace-base';
+import { InMemorySpanExporter, type ReadableSpan, SimpleSpanProcessor, TracerProvider } from '@opentelemetry/sdk-trace';
 
 /** OpenTelemetry of this process, as an application would set it up, keeping its spans in memory. */
 export class RecordedSpans {
   readonly #exporter = new InMemorySpanExporter();
 
   constructor() {
-    const provider = new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(this.#exporter)] });
+    const provider = new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter: this.#exporter })] });
     api.trace.setGlobalTracerProvider(provider);
     api.context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
   }

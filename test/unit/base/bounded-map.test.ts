@@ -1,11 +1,11 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { BoundedMap } from '../../../src/base/bounded-map.ts';
 
 describe('BoundedMap', () => {
-  test('has the keys that were set or used last, whatever get() has read', () => {
+  test('has the keys that were set or used last, whatever get() has read', async () => {
     const call = fc.tuple(fc.constantFrom('set', 'use', 'get'), fc.nat(9));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.integer({ min: 1, max: 6 }), fc.array(call, { size: 'medium' }), (maxSize, calls) => {
         const map = new BoundedMap<number, string>(maxSize);
         for (const [method, key] of calls) {

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { Deadline } from '../../../src/broker/deadlines.ts';
 import { Deadlines } from '../../../src/broker/deadlines.ts';
@@ -19,14 +19,14 @@ class Alarm implements Deadline {
 }
 
 describe('deadlines', () => {
-  test('like a timer each: set, moved and removed in any order, each fires once and in time', () => {
+  test('like a timer each: set, moved and removed in any order, each fires once and in time', async () => {
     const action = fc.record({
       number: fc.nat({ max: 15 }),
       delayMs: fc.nat({ max: 50 }),
       remove: fc.boolean(),
       waitMs: fc.nat({ max: 20 }),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(action, { maxLength: 80 }), (actions) => {
         const clock = new FakeClock();
         const deadlines = new Deadlines(clock);

@@ -1,6 +1,6 @@
 import { Readable } from 'node:stream';
 import { runInNewContext } from 'node:vm';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { withoutObject } from '../../../src/client/producing/message-checks.ts';
 import { noteJsonOf } from '../../../src/client/results/note-json.ts';
@@ -76,8 +76,8 @@ const ENCODERS: readonly ((value: object) => unknown)[] = [
   (value) => noteJsonOf('progress', value),
 ];
 
-test.each(Object.entries(EMPTIED))('a %s is refused anywhere in a body, result or progress', (_name, value) => {
-  fc.assert(
+test.each(Object.entries(EMPTIED))('a %s is refused anywhere in a body, result or progress', async (_name, value) => {
+  await fc.assert(
     fc.property(wrappings, fc.constantFrom(...ENCODERS), (wrappers, encode) => {
       expect(() => encode(value as object)).toThrow('BAD_REQUEST');
       expect(() => encode(wrapped(value, wrappers))).toThrow('whose content JSON drops');
@@ -88,8 +88,8 @@ test.each(Object.entries(EMPTIED))('a %s is refused anywhere in a body, result o
 
 test.each([Number.NaN, Infinity, -Infinity, new Date(Number.NaN), new Float32Array([1, Number.NaN])])(
   '%s, which would become null, is refused anywhere',
-  (value) => {
-    fc.assert(
+  async (value) => {
+    await fc.assert(
       fc.property(wrappings, fc.constantFrom(...ENCODERS), (wrappers, encode) => {
         expect(() => encode(wrapped(value, wrappers))).toThrow('write null or a string');
       }),
@@ -98,9 +98,9 @@ test.each([Number.NaN, Infinity, -Infinity, new Date(Number.NaN), new Float32Arr
   },
 );
 
-test('other values are encoded as by JSON.stringify()', () => {
+test('other values are encoded as by JSON.stringify()', async () => {
   const values = fc.oneof(fc.jsonValue(), fc.constantFrom(...KEPT));
-  fc.assert(
+  await fc.assert(
     fc.property(values, wrappings, fc.constantFrom(...ENCODERS), (value, wrappers, encode) => {
       const whole = wrapped(value, wrappers);
       expect(encode(whole)).toBe(JSON.stringify(whole));

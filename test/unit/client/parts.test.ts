@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { backoffMs } from '../../../src/client/backoff.ts';
 import { LatencyTracker } from '../../../src/client/producing/latency-tracker.ts';
@@ -43,9 +43,9 @@ describe('selectors', () => {
     expect(selectByOrderingKeyHash(queues, { topic: 't', body: '', orderingKey: 'JFK' }, undefined)).toEqual(queues[4]);
   });
 
-  test('every key has a queue, always the same', () => {
+  test('every key has a queue, always the same', async () => {
     const queues = configuredQueues(route);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.string(), (orderingKey) => {
         const chosen = selectByOrderingKeyHash(queues, { topic: 't', body: '', orderingKey }, undefined);
         expect(queues).toContain(chosen);
@@ -121,14 +121,14 @@ function batchOf(text: string): OutBatch {
 }
 
 describe('sequences', () => {
-  test('whatever is lost, refused or given up: nothing is stored twice or out of order, what was acknowledged is stored', () => {
+  test('whatever is lost, refused or given up: nothing is stored twice or out of order, what was acknowledged is stored', async () => {
     const steps = fc.array(
       fc.constantFrom('answer', 'answer', 'answer', 'loseRequest', 'loseAnswer', 'refuse', 'expire', 'add'),
       {
         maxLength: 80,
       },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(steps, (script) => {
         const model = new SequenceModel();
         const outcomes = new Map<string, string>();

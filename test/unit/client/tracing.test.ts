@@ -1,6 +1,6 @@
 import * as api from '@opentelemetry/api';
 import { CompositePropagator, W3CBaggagePropagator, W3CTraceContextPropagator } from '@opentelemetry/core';
-import { BasicTracerProvider } from '@opentelemetry/sdk-trace-base';
+import { TracerProvider } from '@opentelemetry/sdk-trace';
 import { afterAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { type OpenTelemetryApi, registeredOpenTelemetry } from '../../../src/client/open-telemetry.ts';
 import type { ConsumerOptions } from '../../../src/client/options.ts';
@@ -388,7 +388,7 @@ describe('tracing that fails', () => {
   ])('a span processor that throws in %s of the span "%s" does not disturb the send', async (method, span) => {
     const idle = async (): Promise<void> => undefined;
     const failing = { [method]: ({ name }: { name: string }) => name === span && broken() };
-    const provider = new BasicTracerProvider({
+    const provider = new TracerProvider({
       spanProcessors: [{ onStart: idle, onEnd: idle, forceFlush: idle, shutdown: idle, ...failing }],
     });
     const trace = Object.assign(Object.create(api.trace) as typeof api.trace, {

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { hasParts } from '../../../src/base/text-parts.ts';
 import { frequentKinds, isOfKind, typedParts } from '../../../src/dashboard/search/error-kinds.ts';
@@ -54,13 +54,13 @@ test('errors that begin with a line break are told apart by their further lines'
   ]);
 });
 
-test('each entry selects as many errors as it counts', () => {
+test('each entry selects as many errors as it counts', async () => {
   const piece = fc.oneof(
     fc.constantFrom('Error:', 'failed', 'Failed', ' ', ' ', '\n', '/', '…'),
     fc.nat(30).map(String),
   );
   const error = fc.array(piece, { maxLength: 6 }).map((pieces) => pieces.join(''));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(error, { maxLength: 60, size: 'max' }), (errors) => {
       for (const [text, counted, selected] of entriesOf(errors)) expect(selected, text).toBe(counted);
     }),

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { BrokerHello, Request, RequestHandler, Session } from '../../../src/broker/session.ts';
 import type { GatewayLimits } from '../../../src/gateway/limits.ts';
@@ -255,7 +255,7 @@ describe('native gateway: requests', () => {
 
   test('any bytes leave the gateway alive', async () => {
     const { client, broker, clock } = await world();
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 60 }), { maxLength: 4 }), (frames) => {
         const connection = client();
         for (const frame of frames) connection.receive(frame);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { crc32 } from '../../../src/base/crc.ts';
 import { batchKeyHashes, MAX_INDEXED_KEYS, messagesWithKey } from '../../../src/protocol/batch-keys.ts';
@@ -13,9 +13,9 @@ const hashesOf = (batch: Uint8Array): number[] => {
 const crc = (key: string): number => crc32(Buffer.from(key));
 
 describe('keys of a batch', () => {
-  test('every key of every message is indexed, and the messages with a key are found by its text', () => {
+  test('every key of every message is indexed, and the messages with a key are found by its text', async () => {
     const key = fc.string({ minLength: 1, maxLength: 12, unit: 'grapheme' }).filter((text) => !/\s/.test(text));
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(fc.array(key, { maxLength: MAX_INDEXED_KEYS }), { minLength: 1, maxLength: 8 }),
         key,

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { bodiesWithin, partBytes, writePart } from '../../../src/protocol/batch-part.ts';
 import { compressor, decompressBodies } from '../../../src/protocol/body-codecs.ts';
@@ -28,14 +28,14 @@ const read = (batch: BatchReader, i: number): unknown => ({
   properties: [...batch.properties(i)],
 });
 
-test('a part of a batch is a valid batch, and its messages are those that were stored', () => {
+test('a part of a batch is a valid batch, and its messages are those that were stored', async () => {
   const cases = fc.record({
     messages: fc.array(message, { minLength: 1, maxLength: 20 }),
     cut: fc.tuple(fc.nat(), fc.nat()),
     producerId: fc.constantFrom(0, 77),
     packs: fc.boolean(),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(cases, ({ messages, cut, producerId, packs }) => {
       const header = {
         producerId,

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { zstdCompressSync } from 'node:zlib';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { writeU32 } from '../../../src/base/bytes.ts';
 import { compressor, decompressBodies } from '../../../src/protocol/body-codecs.ts';
@@ -54,12 +54,12 @@ describe('compressed bodies', () => {
     expect(reader.single(0)).toEqual(expect.any(Buffer));
   });
 
-  test('what goes in comes out, with tags, keys and properties in the clear', () => {
+  test('what goes in comes out, with tags, keys and properties in the clear', async () => {
     const body = fc.oneof(
       fc.uint8Array({ maxLength: 300 }),
       fc.integer({ min: 0, max: 5_000 }).map((length) => new Uint8Array(length).fill(length)),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(body, { minLength: 1, maxLength: 20 }), fc.nat({ max: 100 }), (bodies, headroomBytes) => {
         const messages = bodies.map((each, i) => ({
           body: each,

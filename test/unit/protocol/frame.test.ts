@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import {
@@ -197,7 +197,7 @@ describe('frame', () => {
     expect(code(() => decodeRequest(Uint8Array.of(0xff, 0xff, 0xff, 0xff)))).toBe('BAD_REQUEST');
   });
 
-  test('any bytes give a value or a BAD_REQUEST, on both sides', () => {
+  test('any bytes give a value or a BAD_REQUEST, on both sides', async () => {
     const valid = fc
       .constantFrom(...ALL_OPS)
       .map((op) => encodeRequest(op, 1, 2, REQUESTS[op] as never, isSend(op) ? rawOf(op) : undefined));
@@ -212,7 +212,7 @@ describe('frame', () => {
     const shaped = fc
       .tuple(fc.constantFrom(...ALL_OPS), values)
       .map(([op, body]) => Uint8Array.from(encodeFrame([op, 1, 0, body])));
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.oneof(fc.uint8Array({ maxLength: 300 }), damaged, shaped),
         fc.constantFrom(...ALL_OPS),
@@ -236,8 +236,8 @@ function hasOdd(value: unknown): boolean {
 }
 
 describe('send acks', () => {
-  test('what was added comes back in order, over several growths', () => {
-    fc.assert(
+  test('what was added comes back in order, over several growths', async () => {
+    await fc.assert(
       fc.property(
         fc.array(
           fc.record({

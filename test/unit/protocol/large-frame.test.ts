@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { readU32 } from '../../../src/base/bytes.ts';
 import { atOnce, NO_LIMIT } from '../../../src/base/task.ts';
@@ -13,14 +13,14 @@ import { encodeLargeFrame } from '../../../src/protocol/large-frame.ts';
 import { unpack } from '../../../src/protocol/msgpack.ts';
 import { Op, PushKind } from '../../../src/protocol/operations.ts';
 
-test('a header of any shape decodes as it was', () => {
+test('a header of any shape decodes as it was', async () => {
   const leaf = fc.constantFrom<unknown>(null, true, -1, 2 ** 40, '', 'ü'.repeat(300), [], { a: [1] });
   const length = fc.constantFrom(0, 1, 15, 16, 17, 2_046, 2_047, 2_048, 2_049, 2_063, 2_064);
   const list = fc
     .tuple(length, leaf)
     .map(([count, item]) => Array.from({ length: count }, (_, i) => (i % 5 === 0 ? item : i)));
   const value = fc.oneof(leaf, list, fc.record({ a: leaf, b: list, c: fc.array(list, { maxLength: 3 }) }));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(value, { maxLength: 4 }), (header) => {
       const frame = atOnce(encodeLargeFrame(header, NO_LIMIT));
       expect(readU32(frame, 0)).toBe(frame.length - FRAME_PREFIX_BYTES);

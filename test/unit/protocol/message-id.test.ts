@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { Random } from '../../../src/io/random.ts';
 import {
@@ -24,8 +24,8 @@ test('32 upper-case hex digits, high half as it is, low half as a number', () =>
   );
 });
 
-test('texts of many ids, in any order, are those of each', () => {
-  fc.assert(
+test('texts of many ids, in any order, are those of each', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.oneof(fc.maxSafeNat(), fc.nat(20_000)), { minLength: 1 }), (lows) => {
       const texts = new MessageIdTexts('A0A1A2A3A4A5A6A7');
       for (const low of lows) expect(texts.at(low)).toBe(joinMessageId('A0A1A2A3A4A5A6A7', low));
@@ -33,8 +33,8 @@ test('texts of many ids, in any order, are those of each', () => {
   );
 });
 
-test('format and parse are inverse', () => {
-  fc.assert(
+test('format and parse are inverse', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ minLength: 8, maxLength: 8 }), fc.maxSafeNat(), (high, low) => {
       const text = formatMessageId({ high, low });
       expect(text).toMatch(/^[0-9A-F]{32}$/);

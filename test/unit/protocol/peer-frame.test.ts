@@ -1,5 +1,5 @@
 import { createHmac } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { Random } from '../../../src/io/random.ts';
 import {
@@ -66,8 +66,8 @@ function parse(
 }
 
 describe('peer frame', () => {
-  test('frames come back whole, however the stream is cut', () => {
-    fc.assert(
+  test('frames come back whole, however the stream is cut', async () => {
+    await fc.assert(
       fc.property(frames, fc.array(fc.nat(2_000), { maxLength: 30 }), (list, cuts) => {
         const result = parse(encode(list), cuts);
         expect(result.error).toBeNull();
@@ -76,8 +76,8 @@ describe('peer frame', () => {
     );
   });
 
-  test('any flipped bit outside a payload is a PeerFrameError, and nothing of that frame is delivered or allocated', () => {
-    fc.assert(
+  test('any flipped bit outside a payload is a PeerFrameError, and nothing of that frame is delivered or allocated', async () => {
+    await fc.assert(
       fc.property(frames, fc.nat(), fc.nat(5), fc.integer({ min: 0, max: 7 }), (list, seed, which, bit) => {
         const index = which % list.length;
         const target = list[index] as Frame;
@@ -92,8 +92,8 @@ describe('peer frame', () => {
     );
   });
 
-  test('any bytes give frames or a PeerFrameError', () => {
-    fc.assert(
+  test('any bytes give frames or a PeerFrameError', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
         const { error } = parse(bytes);
         expect(error === null || error instanceof PeerFrameError).toBe(true);
@@ -101,8 +101,8 @@ describe('peer frame', () => {
     );
   });
 
-  test('the MAC is HMAC-SHA-256 over bytes 0…19 and the head', () => {
-    fc.assert(
+  test('the MAC is HMAC-SHA-256 over bytes 0…19 and the head', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 64 }), fc.uint8Array({ maxLength: 200 }), (key, head) => {
         const writer = new PeerFrameWriter();
         writer.setKey(key);
@@ -295,8 +295,8 @@ describe('peer handshake', () => {
     );
   });
 
-  test('any flipped bit in the handshake ends it on one side', () => {
-    fc.assert(
+  test('any flipped bit in the handshake ends it on one side', async () => {
+    await fc.assert(
       fc.property(fc.nat(), fc.nat(2), fc.integer({ min: 0, max: 7 }), (at, which, bit) => {
         const dialer = side('dialer');
         const acceptor = side('acceptor');

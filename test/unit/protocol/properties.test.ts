@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { LedgerError } from '../../../src/protocol/errors.ts';
 import {
@@ -16,8 +16,8 @@ const nameArbitrary = fc.string({ unit: 'binary', minLength: 1, maxLength: 63 })
 const valueArbitrary = fc.string({ unit: 'binary', maxLength: 500 });
 
 describe('properties region', () => {
-  test('round trip', () => {
-    fc.assert(
+  test('round trip', async () => {
+    await fc.assert(
       fc.property(
         fc.uniqueArray(fc.tuple(nameArbitrary, valueArbitrary), { selector: ([name]) => name, maxLength: 20 }),
         (list) => {
@@ -48,8 +48,8 @@ describe('properties region', () => {
     expect(findProperty(bytes, 0, bytes.length, 'TAG')).toBeUndefined();
   });
 
-  test('any bytes decode or give CORRUPT_BATCH', () => {
-    fc.assert(
+  test('any bytes decode or give CORRUPT_BATCH', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 64 }), (bytes) => {
         try {
           decodeProperties(Buffer.from(bytes));

@@ -1,6 +1,6 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { readU32, writeU32 } from '../../../src/base/bytes.ts';
 import { crc32 } from '../../../src/base/crc.ts';
@@ -141,8 +141,8 @@ describe('record batch v1: bytes', () => {
 });
 
 describe('record batch v1: round trip', () => {
-  test('what was encoded is read', () => {
-    fc.assert(
+  test('what was encoded is read', async () => {
+    await fc.assert(
       fc.property(
         fc.array(messageArbitrary, { minLength: 1, maxLength: 12 }),
         fc.nat(40),
@@ -216,8 +216,8 @@ describe('record batch v1: damage', () => {
     expect(checkBatch(Buffer.concat([bytes, Buffer.alloc(1)]), DEFAULT_BATCH_LIMITS)).toBe('CORRUPT_BATCH');
   });
 
-  test('no header or index field under a valid checksum leads out of bounds', () => {
-    fc.assert(
+  test('no header or index field under a valid checksum leads out of bounds', async () => {
+    await fc.assert(
       fc.property(
         fc.array(messageArbitrary, { minLength: 1, maxLength: 4 }),
         fc.nat(),
@@ -398,9 +398,9 @@ describe('record batch v1: limits', () => {
 });
 
 describe('tag bloom', () => {
-  test('0 without tags; never misses a tag that is there', () => {
+  test('0 without tags; never misses a tag that is there', async () => {
     expect(tagBloom(encodeBatch([message('a'), message('b', { keys: ['k'] })], header).bytes)).toBe(0);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.option(fc.string({ minLength: 1 })), { minLength: 1, maxLength: 20 }), (tags) => {
         const { bytes } = encodeBatch(
           tags.map((tag) => message('', tag === null ? {} : { tag })),

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { crc32 } from '../../../src/base/crc.ts';
 import { shortCrc32 } from '../../../src/base/short-crc.ts';
@@ -15,8 +15,8 @@ test("Java's String.hashCode, unsigned", () => {
   expect(tagHash('😀')).toBe(31 * 0xd83d + 0xde00);
 });
 
-test('the short CRC-32 equals the native one', () => {
-  fc.assert(
+test('the short CRC-32 equals the native one', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 100 }), fc.nat(100), (bytes, cut) => {
       const from = Math.min(cut, bytes.length);
       expect(shortCrc32(bytes, from, bytes.length)).toBe(crc32(bytes.subarray(from)));

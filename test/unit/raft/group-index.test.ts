@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { GroupIndex } from '../../../src/raft/group-index.ts';
 import type { GroupMeta } from '../../../src/raft/types.ts';
@@ -106,8 +106,8 @@ function check(index: GroupIndex, model: Model): void {
 }
 
 describe('group index', () => {
-  test('answers like an array of all groups, within its bounds', () => {
-    fc.assert(
+  test('answers like an array of all groups, within its bounds', async () => {
+    await fc.assert(
       fc.property(
         fc.array(command, { minLength: 1, maxLength: 60 }),
         fc.constantFrom(4, 8, 64),

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { type MemberRow, MemberTable } from '../../../src/routing/member-table.ts';
 import {
@@ -90,7 +90,7 @@ class Tables {
 }
 
 describe('merging', () => {
-  test('100,000 random merges in any order converge, and nothing ever goes back', () => {
+  test('100,000 random merges in any order converge, and nothing ever goes back', async () => {
     let merges = 0;
     const merge = fc.record({
       kind: fc.nat(3),
@@ -101,7 +101,7 @@ describe('merging', () => {
     });
     const run = fc.property(
       fc.array(merge, { minLength: 400, maxLength: 600 }),
-      fc.infiniteStream(fc.nat()),
+      fc.iterator(fc.nat(), { minLength: Number.POSITIVE_INFINITY }),
       (list, order) => {
         const one = new Tables();
         const other = new Tables();
@@ -134,7 +134,7 @@ describe('merging', () => {
         merges += list.length + shuffled.length;
       },
     );
-    fc.assert(run, { numRuns: 130 });
+    await fc.assert(run, { numRuns: 130 });
     expect(merges).toBeGreaterThanOrEqual(100_000);
   });
 

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { parseKeys } from '../../../src/archive/keys.ts';
 import { SealedStore } from '../../../src/archive/sealed-store.ts';
@@ -63,9 +63,9 @@ describe('the register', () => {
     expect(dutyOf(back, { ...EAST, formation: 'third', generation: 2 }).kind).toBe('serve');
   });
 
-  test('no outdated value makes a leader serve that a takeover relies on', () => {
+  test('no outdated value makes a leader serve that a takeover relies on', async () => {
     const step = fc.tuple(fc.constantFrom('stop', 'cancel', 'takeOver', 'look'), fc.nat());
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
         const values = [NO_HANDOVERS];
         let own = EAST;

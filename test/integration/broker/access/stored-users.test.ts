@@ -1,7 +1,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterEach, expect, test, vi } from 'vitest';
 import { atOnce, NO_LIMIT } from '../../../../src/base/task.ts';
 import { Accounts } from '../../../../src/broker/access/accounts.ts';
@@ -64,8 +64,8 @@ function restored(bytes: Uint8Array): Users {
 
 afterEach(() => vi.restoreAllMocks());
 
-test('changes and restores give the records, results and bytes of a plain Map', () => {
-  fc.assert(
+test('changes and restores give the records, results and bytes of a plain Map', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.tuple(user, fc.boolean(), fc.boolean()), { minLength: 5, maxLength: 15 }), (changes) => {
       let users = new Users();
       const model = new Map<string, UserRecord>();

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { decodeReference } from '../../../../src/broker/references/state/delivery.ts';
 import { BatchFlag } from '../../../../src/protocol/record-batch.ts';
@@ -120,7 +120,7 @@ class Run {
 describe('timers', () => {
   test('random delays, leaders that change with entries on their way, restarts from any state: each is delivered once, none early, none left', async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(anyStep, { maxLength: 40, size: 'max' }), async (steps) => {
+      fc.property(fc.array(anyStep, { maxLength: 40, size: 'max' }), async (steps) => {
         const run = new Run();
         run.timers.command({ type: 'delayLevelsSet', delaysMs: LEVEL_MS });
         for (const step of steps) {

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { readU32 } from '../../../../src/base/bytes.ts';
 import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
@@ -185,7 +185,7 @@ describe('several broker groups and one strategy', () => {
 
   test.each(ALLOCATE_STRATEGIES.filter((strategy) => strategy !== 'broadcasting'))(
     '%s: in whatever order members come at each leader, all slices together are one assignment without skew; a snapshot keeps it',
-    (strategy) => {
+    async (strategy) => {
       const joinBy = (member: number): CommandOf<'groupJoinBy'> => ({
         type: 'groupJoinBy',
         group: 'g',
@@ -201,56 +201,60 @@ describe('several broker groups and one strategy', () => {
         retries: member % 3 === 0,
         filterHash: -1,
       });
-      fc.assert(
-        fc.property(fc.array(step, { minLength: 1, maxLength: 12 }), fc.infiniteStream(fc.nat()), (steps, noise) => {
-          const members = new Set<number>();
-          for (const { kind, member } of steps) {
-            if (kind === 'join') members.add(member);
-            else members.delete(member);
-          }
-          const targets: string[] = [];
-          for (const brokerName of brokerNames) {
-            const group = new Group(brokerName);
-            group.apply(putOfRecord(topic));
-            // Group a applied all joins and leaves, the others only the joins of the remaining members, in another
-            // order.
-            if (brokerName === 'a') {
-              for (const { kind, member } of steps) {
-                group.apply(
-                  kind === 'join' ? joinBy(member) : { type: 'groupLeave', group: 'g', member: `m${member}` },
-                );
-              }
-            } else {
-              const shuffled = [...members]
-                .map((member) => ({ member, at: noise.next().value as number }))
-                .sort((x, y) => x.at - y.at);
-              for (const { member } of shuffled) group.apply(joinBy(member));
+      await fc.assert(
+        fc.property(
+          fc.array(step, { minLength: 1, maxLength: 12 }),
+          fc.iterator(fc.nat(), { minLength: Number.POSITIVE_INFINITY }),
+          (steps, noise) => {
+            const members = new Set<number>();
+            for (const { kind, member } of steps) {
+              if (kind === 'join') members.add(member);
+              else members.delete(member);
             }
-            const owned = [...(group.machine.groups.named('g')?.owned.values() ?? [])].sort(
-              (x, y) => x.queueId - y.queueId,
-            );
-            targets.push(...owned.map(({ target }) => target));
+            const targets: string[] = [];
+            for (const brokerName of brokerNames) {
+              const group = new Group(brokerName);
+              group.apply(putOfRecord(topic));
+              // Group a applied all joins and leaves, the others only the joins of the remaining members, in another
+              // order.
+              if (brokerName === 'a') {
+                for (const { kind, member } of steps) {
+                  group.apply(
+                    kind === 'join' ? joinBy(member) : { type: 'groupLeave', group: 'g', member: `m${member}` },
+                  );
+                }
+              } else {
+                const shuffled = [...members]
+                  .map((member) => ({ member, at: noise.next().value as number }))
+                  .sort((x, y) => x.at - y.at);
+                for (const { member } of shuffled) group.apply(joinBy(member));
+              }
+              const owned = [...(group.machine.groups.named('g')?.owned.values() ?? [])].sort(
+                (x, y) => x.queueId - y.queueId,
+              );
+              targets.push(...owned.map(({ target }) => target));
 
-            const restored = new BrokerStateMachine({ brokerName, queues: new MemoryQueues(), ids: new MemoryIds() });
-            restored.restore(group.machine.snapshot());
-            const [copy, original] = [restored.groups.named('g'), group.machine.groups.named('g')];
-            expect([copy, copy?.offsets, copy?.preset]).toEqual([original, original?.offsets, original?.preset]);
-          }
-          if (members.size === 0) return;
-          expect(targets).toHaveLength(8);
-          const loads = [...members].map((member) => targets.filter((target) => target === `m${member}`).length);
-          const even = strategy !== 'consistentHash' && strategy !== 'byConfig' && strategy !== 'machineRoomNearby';
-          if (even) expect(Math.max(...loads) - Math.min(...loads)).toBeLessThanOrEqual(1);
-          if (strategy === 'byMachineRoom') expect(targets.filter((target) => target === '')).toHaveLength(2);
-          if (strategy === 'byConfig') {
-            // Each of b's five queues is requested by the member with its number; m5 requests the same queue as m0.
-            const wanted = new Set([...members].map((member) => member % 5));
-            expect(targets.filter((target) => target !== '')).toHaveLength(wanted.size);
-          }
-          if (strategy === 'machineRoomNearby' && [...members].some((member) => member % 2 === 0)) {
-            expect(Number(targets[0]?.slice(1)) % 2).toBe(0);
-          }
-        }),
+              const restored = new BrokerStateMachine({ brokerName, queues: new MemoryQueues(), ids: new MemoryIds() });
+              restored.restore(group.machine.snapshot());
+              const [copy, original] = [restored.groups.named('g'), group.machine.groups.named('g')];
+              expect([copy, copy?.offsets, copy?.preset]).toEqual([original, original?.offsets, original?.preset]);
+            }
+            if (members.size === 0) return;
+            expect(targets).toHaveLength(8);
+            const loads = [...members].map((member) => targets.filter((target) => target === `m${member}`).length);
+            const even = strategy !== 'consistentHash' && strategy !== 'byConfig' && strategy !== 'machineRoomNearby';
+            if (even) expect(Math.max(...loads) - Math.min(...loads)).toBeLessThanOrEqual(1);
+            if (strategy === 'byMachineRoom') expect(targets.filter((target) => target === '')).toHaveLength(2);
+            if (strategy === 'byConfig') {
+              // Each of b's five queues is requested by the member with its number; m5 requests the same queue as m0.
+              const wanted = new Set([...members].map((member) => member % 5));
+              expect(targets.filter((target) => target !== '')).toHaveLength(wanted.size);
+            }
+            if (strategy === 'machineRoomNearby' && [...members].some((member) => member % 2 === 0)) {
+              expect(Number(targets[0]?.slice(1)) % 2).toBe(0);
+            }
+          },
+        ),
         { numRuns: 25 },
       );
     },

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
@@ -889,7 +889,7 @@ describe('pop', () => {
       fc.record({ kind: fc.constant('restore' as const) }),
     );
     await fc.assert(
-      fc.asyncProperty(fc.array(step, { maxLength: 60 }), async (steps) => {
+      fc.property(fc.array(step, { maxLength: 60 }), async (steps) => {
         const broker = start(2);
         const session = broker.session();
         const sent = [0, 0];

@@ -3,7 +3,7 @@
  * messages.
  */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterEach, expect, test, vi } from 'vitest';
 import { apply, entryOf, NOW_MS, prepare, queuesOf, stateWith, times } from '../../../../bench/turns/states.ts';
 import { StateLimits } from '../../../../src/broker/limits.ts';
@@ -104,8 +104,8 @@ function expectedUnits(given: Scenario): (readonly RetainedUnit[])[] {
 const trimOf = (state: BrokerStateMachine, expired = 1) =>
   entryOf(state, { type: 'cutCarried', position: SEGMENT, expired: expired * SEGMENT, asOf: state.appliedIndex });
 
-test('a trim leaves the same retained messages, snapshot and digest with and without preparation', () => {
-  fc.assert(
+test('a trim leaves the same retained messages, snapshot and digest with and without preparation', async () => {
+  await fc.assert(
     fc.property(scenario, (given) => {
       Object.assign(StateLimits, { maxRetainedUnits: given.maxUnits });
       const expected = expectedUnits(given);
@@ -176,9 +176,9 @@ test.each([0, 7, 8, 40_000])('the note of a segment has the %i queues that grew'
   expect(grown.every((one) => one.notedOffset === one.nextOffset)).toBe(true);
 });
 
-test('the sums of a retained queue follow its units when some are replaced', () => {
+test('the sums of a retained queue follow its units when some are replaced', async () => {
   const put = fc.record({ at: fc.nat(), units: fc.array(unit, { minLength: 1, maxLength: 4 }) });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(put), (puts) => {
       const retained = new RetainedQueue(new RunReader());
       for (const { at, units } of puts) {

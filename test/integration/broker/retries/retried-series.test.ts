@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { readU32 } from '../../../../src/base/bytes.ts';
 import { StateLimits } from '../../../../src/broker/limits.ts';
@@ -272,7 +272,7 @@ describe('neighbours that are retried at the same time', () => {
     'are answered, read and retried again exactly as with a reference each; in memory from %d',
     async (hotFrom) => {
       const requests = fc.array(request, { minLength: 1, maxLength: 3 });
-      const property = fc.asyncProperty(requests, requests, reading, async (first, again, { wanted, ...read }) => {
+      const property = fc.property(requests, requests, reading, async (first, again, { wanted, ...read }) => {
         const history = async (isShared: boolean): Promise<unknown[]> => {
           const { broker, fail, pass, drain } = start(isShared);
           broker.replica.hotFrom = hotFrom;
@@ -321,7 +321,7 @@ describe('a pop on a retry topic', () => {
     async (hotFrom) => {
       let given = 0;
       let dead = 0;
-      const property = fc.asyncProperty(
+      const property = fc.property(
         fc.array(step, { minLength: 3, maxLength: 10 }),
         wanted,
         fc.boolean(),

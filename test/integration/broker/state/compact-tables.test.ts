@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterEach, expect, test, vi } from 'vitest';
 import { SortedRows } from '../../../../src/base/sorted-rows.ts';
 import { atOnce } from '../../../../src/base/task.ts';
@@ -93,9 +93,9 @@ const stepsOf = <Kind extends string>(...kinds: Kind[]) =>
 
 afterEach(() => vi.restoreAllMocks());
 
-test('relocated batches: copies, moves, trims and restores give the lookups, digest and bytes of plain Maps', () => {
+test('relocated batches: copies, moves, trims and restores give the lookups, digest and bytes of plain Maps', async () => {
   let dropped = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(stepsOf('carry', 'carry', 'carry', 'move', 'cut', 'exchange'), (steps) => {
       const pair = new Pair();
       const positions = new Set<number>();
@@ -141,10 +141,10 @@ test('relocated batches: copies, moves, trims and restores give the lookups, dig
   expect(dropped).toBeGreaterThan(5_000);
 });
 
-test('replay marks: replays, retention and restores give the lists, digest and bytes of plain Maps', () => {
+test('replay marks: replays, retention and restores give the lists, digest and bytes of plain Maps', async () => {
   const LETTERS = 3_000;
   let mostMarks = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(stepsOf('mark', 'mark', 'mark', 'mark', 'expire', 'exchange'), (steps) => {
       const pair = new Pair();
       const lettersOf = ({ topics }: BrokerStateMachine, group: string) =>

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test, vi } from 'vitest';
 import { atOnce, NO_LIMIT } from '../../../../src/base/task.ts';
 import { assignInSteps } from '../../../../src/broker/groups/state/assignment/assign.ts';
@@ -125,11 +125,11 @@ const entryOf = (usual: AllocateStrategy): fc.Arbitrary<Entry> =>
   );
 
 describe('beside the first release', () => {
-  test('every strategy gives the same owners', () => {
+  test('every strategy gives the same owners', async () => {
     // The first two have the same hash, so their scores tie.
     const names = ['plumless', 'buckeroo', 'ü'.repeat(300), ...Array.from({ length: 150 }, (_, i) => `client-${i}`)];
     const counts = fc.tuple(fc.nat({ max: 200 }), fc.nat({ max: 20 }));
-    fc.assert(
+    await fc.assert(
       fc.property(
         strategy,
         fc.integer({ min: 0, max: names.length }),
@@ -165,11 +165,11 @@ describe('beside the first release', () => {
     );
   });
 
-  test('the same entries give the same digest and bytes, also when snapshots are packed after later entries', () => {
+  test('the same entries give the same digest and bytes, also when snapshots are packed after later entries', async () => {
     const history = strategy.chain((usual) =>
       fc.array(fc.tuple(entryOf(usual), fc.boolean()), { minLength: 15, maxLength: 40 }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(history, fc.constantFrom(1, 250, 10_000), (entries, rowsPerStep) => {
         const pair = new Pair(FIRST_RELEASE.level, rowsPerStep);
         pair.apply(create('t0', 520));
@@ -575,8 +575,8 @@ describe('the leader of a large group', () => {
   });
 });
 
-test('groups are listed by name, in whichever order they come and go', () => {
-  fc.assert(
+test('groups are listed by name, in whichever order they come and go', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.tuple(fc.boolean(), fc.constantFrom('a', 'ab', 'B', 'c', '%d'))), (changes) => {
       const { groups } = new Pair(1).today;
       for (const [comes, name] of changes) {

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { Ended } from '../../../../src/broker/transactions/state/ended-transactions.ts';
 import type { TransactionOutcome } from '../../../../src/protocol/operations/transactions.ts';
@@ -166,8 +166,8 @@ class Model {
 }
 
 describe('transactions, any order of events', () => {
-  test('exactly one outcome each: committed is seen once and in order, all else never, on every replica alike', () => {
-    fc.assert(
+  test('exactly one outcome each: committed is seen once and in order, all else never, on every replica alike', async () => {
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
         const model = new Model();
         model.run(steps);
@@ -177,9 +177,9 @@ describe('transactions, any order of events', () => {
     );
   });
 
-  test('the same with lists of outcomes among the single ones', () => {
+  test('the same with lists of outcomes among the single ones', async () => {
     const steps = fc.oneof({ weight: 3, arbitrary: step }, { weight: 1, arbitrary: list });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(steps, { minLength: 20, maxLength: 40 }), (all) => {
         const model = new Model();
         model.run(all);

@@ -8,7 +8,7 @@
  *  4. A message that has succeeded by its own methods is not repeated for a neighbour.
  *  5. Once the work succeeds, the consumer reaches the end.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { simulate } from '../../jobs/cluster.ts';
 import { BATCH_SIZE, KINDS, type Kind } from '../kinds.ts';
@@ -121,10 +121,10 @@ test(
   { timeout: 300_000 + CASES * 2_000 },
   () =>
     fc.assert(
-      fc.asyncProperty(cases, async (generated) => {
+      fc.property(cases, async (generated) => {
         expect(await brokenPromisesOf(generated)).toEqual([]);
       }),
       // The bias towards small values would leave the first cases without batches that can shrink.
-      { numRuns: CASES, unbiased: true },
+      { numRuns: CASES, plugins: [fc.unbiased()] },
     ),
 );

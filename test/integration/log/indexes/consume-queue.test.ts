@@ -1,7 +1,7 @@
 import { existsSync, readdirSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { DiskError } from '../../../../src/io/disk.ts';
 import { NodeDisk } from '../../../../src/io/node/disk.ts';
@@ -149,7 +149,7 @@ describe('ConsumeQueue', () => {
     'crash, truncation and replay give the units of a queue that never fell (%s)',
     async (start) => {
       await fc.assert(
-        fc.asyncProperty(
+        fc.property(
           fc.integer({ min: 1, max: 250 }),
           fc.integer({ min: 1, max: 3 }),
           fc.array(fc.tuple(fc.double({ min: 0, max: 1, noNaN: true }), fc.double({ min: 0, max: 1, noNaN: true })), {

@@ -1,6 +1,6 @@
 import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { DiskError } from '../../../../src/io/disk.ts';
 import { NodeDisk } from '../../../../src/io/node/disk.ts';
@@ -181,7 +181,7 @@ describe('IndexFile', () => {
 
   test('crash, truncation and replay give the index of a replica that never fell', async () => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.integer({ min: 1, max: 180 }),
         fc.array(fc.tuple(fc.double({ min: 0, max: 1, noNaN: true }), fc.double({ min: 0, max: 1, noNaN: true })), {
           minLength: 1,

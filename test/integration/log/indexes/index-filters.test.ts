@@ -1,6 +1,6 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { DiskError } from '../../../../src/io/disk.ts';
 import { BloomFilter } from '../../../../src/log/indexes/bloom-filter.ts';
@@ -81,7 +81,7 @@ test('searches find the same with filters and without, whatever happens to the f
     maxSteps: fc.constantFrom(4, FOREVER),
   });
 
-  const property = fc.asyncProperty(options, fc.array(step, { maxLength: 6 }), async (chosen, steps) => {
+  const property = fc.property(options, fc.array(step, { maxLength: 6 }), async (chosen, steps) => {
     for (const { index, seen } of [await setup(chosen), await setup({ ...chosen, maxBytes: 0 })]) {
       /** The keys of each entry. Entries have 10 bytes. */
       const log: number[][] = [];

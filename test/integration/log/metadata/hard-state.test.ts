@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { HardStateCorrupt } from '../../../../src/log/errors.ts';
 import {
@@ -34,7 +34,7 @@ describe('hard state', () => {
 
   test('whatever the crash, what a save resolved for is there: the newest or a newer one', async () => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.integer({ min: 1, max: 1_000_000 }),
         fc.array(fc.integer({ min: 0, max: 8 }), { maxLength: 8 }),
         async (seed, rounds) => {

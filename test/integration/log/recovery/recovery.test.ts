@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { LogCorrupt, LogRefused } from '../../../../src/log/errors.ts';
 import { BLOCK_BYTES } from '../../../../src/log/layout.ts';
@@ -192,7 +192,7 @@ describe('recovery', () => {
       },
       { weight: 2, arbitrary: fc.record({ kind: fc.constant('crash' as const), kill: fc.boolean() }) },
     );
-    const property = fc.asyncProperty(
+    const property = fc.property(
       fc.integer({ min: 1, max: 1_000_000 }),
       fc.array(step, { minLength: 3, maxLength: 40 }),
       async (seed, steps) => {

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { resolveConfig } from '../../../../src/config.ts';
 import {
@@ -64,13 +64,13 @@ describe('who should lead', () => {
     expect(decideHandOver(leader(), [peer(3, { health: high, inSync: false })])).toBeNull();
   });
 
-  test('leadership handed on comes to rest: no state of the replicas sends it round', () => {
+  test('leadership handed on comes to rest: no state of the replicas sends it round', async () => {
     const state = fc.record({
       belowReserve: fc.boolean(),
       priority: fc.integer({ min: 0, max: 2 }),
       skewMs: fc.constantFrom(0, 400, -450, 501, -90_000),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(state, { minLength: 3, maxLength: 5 }), (replicas) => {
         let at = 0;
         const seen = new Set<number>();

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { LogCorrupt } from '../../../../src/log/errors.ts';
 import { answerGroups, LogRepair, type RepairView } from '../../../../src/replica/repair/repair.ts';
@@ -104,7 +104,7 @@ describe('repair of the log', () => {
       { minLength: 1, maxLength: 12 },
     );
     await fc.assert(
-      fc.asyncProperty(damages, async (list) => {
+      fc.property(damages, async (list) => {
         const all = await Promise.all([replica(), replica(), replica()]);
         const spared = new Map<number, number>();
         for (const { group, at, spared: wanted, kind } of list) {

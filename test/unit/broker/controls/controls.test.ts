@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { LimitShare } from '../../../../src/broker/controls/state/limit-share.ts';
 import type { GroupSettings, TopicLimit } from '../../../../src/protocol/operations/group-controls.ts';
@@ -153,13 +153,13 @@ describe('a pause', () => {
 });
 
 describe('a rate', () => {
-  test('allows its share of any span and one burst, and the reported wait is exact', () => {
+  test('allows its share of any span and one burst, and the reported wait is exact', async () => {
     const limits = fc.record({
       messages: fc.integer({ min: 1, max: 100_000 }),
       perMs: fc.integer({ min: 1, max: 100_000 }),
       parts: fc.integer({ min: 1, max: 3 }),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(limits, fc.array(fc.nat(2_000), { minLength: 1, maxLength: 30 }), (limit, gapsMs) => {
         const share = new LimitShare({ ...NO_LIMIT, ...limit });
         const perMs = limit.messages / limit.perMs / limit.parts;

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { kthKey, TimerHeap } from '../../../../src/broker/delay/timer-heap.ts';
 
@@ -6,8 +6,8 @@ const anyTimers = fc.array(fc.nat({ max: 20 }), { minLength: 1, maxLength: 300 }
 const byKey = (a: readonly [number, number], b: readonly [number, number]): number => a[0] - b[0] || a[1] - b[1];
 
 describe('timers in memory', () => {
-  test('come off in the order of delivery; slots are used again', () => {
-    fc.assert(
+  test('come off in the order of delivery; slots are used again', async () => {
+    await fc.assert(
       fc.property(anyTimers, anyTimers, (first, second) => {
         const heap = new TimerHeap();
         const add = (dues: readonly number[], from: number): void => {
@@ -35,8 +35,8 @@ describe('timers in memory', () => {
     );
   });
 
-  test('what is behind the k-th is forgotten, and nothing else', () => {
-    fc.assert(
+  test('what is behind the k-th is forgotten, and nothing else', async () => {
+    await fc.assert(
       fc.property(anyTimers, fc.nat(), (dues, n) => {
         const k = 1 + (n % dues.length);
         const sorted = dues.map((dueMs, i): [number, number] => [dueMs, i]).sort(byKey);
@@ -54,9 +54,9 @@ describe('timers in memory', () => {
     );
   });
 
-  test('the first and the last are found after any mix of additions and removals', () => {
+  test('the first and the last are found after any mix of additions and removals', async () => {
     const step = fc.oneof({ weight: 3, arbitrary: fc.nat({ max: 50 }) }, fc.constantFrom('first', 'last'));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 400, size: 'max' }), (steps) => {
         const heap = new TimerHeap();
         const sorted: [number, number][] = [];

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test, vi } from 'vitest';
 import { readU32 } from '../../../../src/base/bytes.ts';
 import { encodeCommand } from '../../../../src/broker/state/commands.ts';
@@ -278,10 +278,10 @@ describe('consumer groups', () => {
     expect(ids(broker.join(a, 'g', 'a@1', ['U']).queues)).toEqual([0]);
   });
 
-  test('no queue ever has two valid owners, and every queue finds its target, whatever members do', () => {
+  test('no queue ever has two valid owners, and every queue finds its target, whatever members do', async () => {
     const member = fc.nat({ max: 3 }).map((n) => `m${n}@1`);
     const action = fc.record({ kind: fc.constantFrom('join', 'leave', 'release', 'crash', 'wait', 'pull'), member });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(action, { maxLength: 40 }), (actions) => {
         const broker = start();
         const sessions = new Map<string, FakeSession>();

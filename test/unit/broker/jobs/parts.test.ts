@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { atOnce, type Task } from '../../../../src/base/task.ts';
 import type { Listener, News } from '../../../../src/broker/jobs/ends/end-watches.ts';
@@ -24,8 +24,8 @@ test('a text in place of a number is refused before it is copied for each job', 
   );
 });
 
-test('a watch counts its unfinished parts in any order of their ends, and returns its room', () => {
-  fc.assert(
+test('a watch counts its unfinished parts in any order of their ends, and returns its room', async () => {
+  await fc.assert(
     fc.property(fc.shuffledSubarray([0, 1, 2, 3, 4]), (ends) => {
       const listeners: Listener[] = [];
       const pool = new PartPool(

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterEach, expect, test, vi } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
 import { Reservations } from '../../../../src/broker/pop/serving/reservations.ts';
@@ -148,7 +148,7 @@ function expected({ machine, replica }: BrokerHarness, ordered: boolean): unknow
     : [fresh.queueId, fresh.from, undefined];
 }
 
-test('after any commands, a search finds what the checkpoints say', () => {
+test('after any commands, a search finds what the checkpoints say', async () => {
   const property = fc.property(fc.array(STEP, { minLength: 40, maxLength: 40 }), (steps) => {
     const parts = leaderWith(5);
     const { machine, replica } = parts.leader;
@@ -170,7 +170,7 @@ test('after any commands, a search finds what the checkpoints say', () => {
       expect(machine.pop.hasInvisible('g', nowMs)).toBe(all.some(({ invisibleUntilMs }) => invisibleUntilMs > nowMs));
     }
   });
-  fc.assert(property, { numRuns: 50 });
+  await fc.assert(property, { numRuns: 50 });
 });
 
 test('the queues of a large topic serve pops in rotation', () => {

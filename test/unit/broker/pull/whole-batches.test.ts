@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import type { BrokerContext } from '../../../../src/broker/context.ts';
 import { Reader } from '../../../../src/broker/pull/reader.ts';
@@ -15,14 +15,14 @@ test('a full pop of single messages is one read, which examines no batch', async
   expect([reads.mock.calls.length, slices.mock.calls.length]).toEqual([1, 0]);
 });
 
-test('any range gives the same as a read that names each message, and so takes no shortcut', () => {
+test('any range gives the same as a read that names each message, and so takes no shortcut', async () => {
   const broker = new PopBroker();
   for (const count of [1, 1, 3, 1, 1, 1, 8, 1, 2, 1]) broker.fill(count);
   const reader = new Reader({ limits: {}, replica: broker.replica, state: broker.machine } as unknown as BrokerContext);
   const queue = broker.machine.topics.queue(1, 0) as QueueState;
   const only = Array.from({ length: queue.nextOffset }, (_, offset) => offset);
   const some = fc.integer({ min: 1, max: 22 });
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.nat(20),
       some,

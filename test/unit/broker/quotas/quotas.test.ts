@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { TokenBucket } from '../../../../src/base/token-bucket.ts';
 import { namespaceOf, Quotas, quotaFault } from '../../../../src/broker/quotas/state.ts';
@@ -47,8 +47,8 @@ function send(broker: BrokerHarness, session: FakeSession, topic = 'T', count = 
 }
 
 describe('quotas', () => {
-  test('a rate holds over any longer time, whatever the sizes, and the reported wait is enough', () => {
-    fc.assert(
+  test('a rate holds over any longer time, whatever the sizes, and the reported wait is enough', async () => {
+    await fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 1_000_000 }),
         fc.array(fc.tuple(fc.integer({ min: 0, max: 3_000 }), fc.integer({ min: 1, max: 500_000 })), {

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import {
   apply,
@@ -39,9 +39,9 @@ function fill(state: BrokerStateMachine, entryBytes = 1_000, queueIds = [0]): vo
 const spansOf = (state: BrokerStateMachine): number[] =>
   state.trimPlaces().map((end, at, all) => (end - (all[at - 1] ?? 0)) / SEGMENT_BYTES);
 
-test('each place that is left has the offsets of its time, also in a replica that was restored halfway', () => {
+test('each place that is left has the offsets of its time, also in a replica that was restored halfway', async () => {
   const segment = fc.record({ entryBytes: fc.nat(1_000), queueIds: fc.subarray([0, 1, 2, 3], { maxLength: 2 }) });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(segment, { minLength: 100, maxLength: 150 }), (segments) => {
       const [state, restored] = [stateWith(2, 2), stateWith(0, 0)];
       const offsets = segments.map(({ entryBytes, queueIds }, at) => {

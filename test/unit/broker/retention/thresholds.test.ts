@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import {
   excessOfAny,
@@ -42,8 +42,8 @@ const volumes = fc
     }),
   );
 
-test('no stage of filling disks begins before an earlier one', () => {
-  fc.assert(
+test('no stage of filling disks begins before an earlier one', async () => {
+  await fc.assert(
     fc.property(volumes, fc.constantFrom(0, 2 ** 26, Number.POSITIVE_INFINITY), (given, growthBytes) => {
       const freeBytes = majorityFreeBytes(given);
       const stages = [
@@ -59,8 +59,8 @@ test('no stage of filling disks begins before an earlier one', () => {
   );
 });
 
-test('every allowed volume has a whole span to delete before sends can be refused', () => {
-  fc.assert(
+test('every allowed volume has a whole span to delete before sends can be refused', async () => {
+  await fc.assert(
     fc.property(segmentBytes, segments, (bytes, size) => {
       const [reserveBytes, spanBytes] = [RESERVE_SEGMENTS * bytes, largestSpan(size) * bytes];
       const promisedBytes = spanBytes - bytes;
@@ -73,8 +73,8 @@ test('every allowed volume has a whole span to delete before sends can be refuse
   );
 });
 
-test('while sends are taken during steps, the last step through half a volume of small messages still has room', () => {
-  fc.assert(
+test('while sends are taken during steps, the last step through half a volume of small messages still has room', async () => {
+  await fc.assert(
     fc.property(
       segmentBytes,
       segments,
@@ -97,7 +97,7 @@ test('while sends are taken during steps, the last step through half a volume of
   );
 });
 
-test('a burst that no plan has foreseen leaves room for all steps through half a volume', () => {
+test('a burst that no plan has foreseen leaves room for all steps through half a volume', async () => {
   // A longer log has spans of several segments, for which the smallest messages leave no room.
   const sized = fc.oneof(
     fc.tuple(fc.integer({ min: MIN_SEGMENTS, max: 64 }), fc.constant(1), fc.integer({ min: 100, max: 10_000 })),
@@ -105,7 +105,7 @@ test('a burst that no plan has foreseen leaves room for all steps through half a
       fc.tuple(fc.constant(size), fc.constant(largestSpan(size)), fc.integer({ min: 1_200, max: 10_000 })),
     ),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(segmentBytes, sized, percent, (bytes, [size, span, messageBytes], free) => {
       const [totalBytes, reserveBytes] = [size * bytes, RESERVE_SEGMENTS * bytes];
       const freeBytes = reserveBytes + ((totalBytes - reserveBytes) * free) / 500;

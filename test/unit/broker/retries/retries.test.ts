@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
 import { DeadLetterReasons } from '../../../../src/broker/retries/state/dead-letter-reasons.ts';
@@ -367,7 +367,7 @@ describe('state', () => {
 
   test('an offset is sent back once between two resets, never lost; replay and a restored snapshot agree', async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(step, { maxLength: 14 }), async (steps) => {
+      fc.property(fc.array(step, { maxLength: 14 }), async (steps) => {
         const broker = start();
         const session = broker.session();
         let assigned = join(broker, session);

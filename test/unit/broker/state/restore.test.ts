@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterEach, expect, test, vi } from 'vitest';
 import { atOnce } from '../../../../src/base/task.ts';
 import { Broker } from '../../../../src/broker/broker.ts';
@@ -324,7 +324,7 @@ test.each([
   expect(session.answers.get(pull)).toEqual(expected);
 });
 
-test('the reader finds the ends of all kinds of values', () => {
+test('the reader finds the ends of all kinds of values', async () => {
   const length = fc.constantFrom(0, 15, 16, 31, 32, 255, 256, 65_535, 65_536);
   const sized = length.chain((n) => fc.constantFrom<unknown>('x'.repeat(n), Buffer.alloc(n), new Array(n).fill(1)));
   const numbers = fc.constantFrom(200, 60_000, 2 ** 31, 2 ** 53, -1, -100, -30_000, -(2 ** 30), 0.5);
@@ -334,7 +334,7 @@ test('the reader finds the ends of all kinds of values', () => {
     fc.string({ unit: 'grapheme' }),
     fc.constantFrom(null, undefined, true, false, { a: [1] }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(value, { maxLength: 20 }), (values) => {
       const bytes = Buffer.from(plainPackr.pack([values, 'end']));
       const from = new PackedReader(bytes);

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test, vi } from 'vitest';
 import { readU32 } from '../../../../src/base/bytes.ts';
 import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
@@ -158,8 +158,8 @@ function run(
 const sha = (machine: BrokerStateMachine): string => createHash('sha256').update(machine.snapshot()).digest('hex');
 
 describe('state machine', () => {
-  test('the same entries give the same digest and the same snapshot bytes, also over snapshot and restore at any point', () => {
-    fc.assert(
+  test('the same entries give the same digest and the same snapshot bytes, also over snapshot and restore at any point', async () => {
+    await fc.assert(
       fc.property(fc.array(arbitraryEntry, { maxLength: 60 }), fc.nat(), (entries, point) => {
         const one = run([{ type: 'featureLevelRaise', level: NEWEST_FEATURE_LEVEL }, ...entries]);
         const last = one.replica.appliedIndex();

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
 import { LevelOf } from '../../../../src/broker/settings/state/feature-level.ts';
@@ -196,8 +196,8 @@ describe('transactions that change one row, in any interleaving', () => {
     });
   const choices = fc.array(fc.nat(24), { minLength: 25, maxLength: 25 });
 
-  test("enter the queue in the database's order if they join under the lock", () => {
-    fc.assert(
+  test("enter the queue in the database's order if they join under the lock", async () => {
+    await fc.assert(
       fc.property(plans(LATE), choices, (planned, chosen) => {
         const { database, queue } = run(planned, chosen);
         expect(queue).toEqual(database);
@@ -206,8 +206,8 @@ describe('transactions that change one row, in any interleaving', () => {
     );
   });
 
-  test('keep it wherever they join, if their reports have it', () => {
-    fc.assert(
+  test('keep it wherever they join, if their reports have it', async () => {
+    await fc.assert(
       fc.property(plans(EARLY, EARLY, LATE), choices, (planned, chosen) => {
         const { database, reported, queue } = run(planned, chosen);
         expect(queue.toSorted((a, b) => a - b)).toEqual(database.toSorted((a, b) => a - b));

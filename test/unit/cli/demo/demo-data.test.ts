@@ -35,8 +35,8 @@ describe("the demo's data set, where the package is not installed", () => {
     const files = await Promise.all([1, 2].map(() => cachedFile(FLIGHT_DATA, { cacheDir, say, install })));
     expect(files[0]).toBe(files[1]);
     await cachedFile(FLIGHT_DATA, { cacheDir, say, install });
-    expect(asked).toEqual(['vega-datasets@3.2.1', 'vega-datasets@3.2.1']);
-    expect(readdirSync(cacheDir)).toEqual(['vega-datasets@3.2.1']);
+    expect(asked).toEqual(['vega-datasets@3.3.1', 'vega-datasets@3.3.1']);
+    expect(readdirSync(cacheDir)).toEqual(['vega-datasets@3.3.1']);
     // A cache cleaner removes files and leaves their directories.
     rmSync(files[0] as string);
     expect(existsSync(await cachedFile(FLIGHT_DATA, { cacheDir, say, install }))).toBe(true);

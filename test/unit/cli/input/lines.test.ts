@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { type Bytes, readLines } from '../../../../src/cli/input/lines.ts';
 
@@ -13,7 +13,7 @@ const anyLine = fc.string({ unit: 'binary', maxLength: 20 }).filter((line) => !/
 test('lines of UTF-8 are read exactly, wherever the blocks end', async () => {
   const forms = fc.tuple(fc.constantFrom('', '\uFEFF'), fc.constantFrom('\n', '\r\n'), fc.nat());
   await fc.assert(
-    fc.asyncProperty(fc.array(anyLine, { minLength: 1 }), forms, async (lines, [mark, end, cut]) => {
+    fc.property(fc.array(anyLine, { minLength: 1 }), forms, async (lines, [mark, end, cut]) => {
       const bytes = Buffer.from(mark + lines.map((line) => line + end).join(''));
       const at = cut % bytes.length;
       expect(await linesOf([bytes.subarray(0, at), bytes.subarray(at)])).toEqual(lines);
@@ -30,7 +30,7 @@ test('no line of UTF-16 is yielded, with or without a byte order mark', async ()
   // Both bytes of each of these characters are ASCII.
   const line = fc.oneof(anyLine, fc.constant('你好'));
   await fc.assert(
-    fc.asyncProperty(line, fc.constantFrom('', '\uFEFF'), fc.boolean(), async (text, mark, isBigEndian) => {
+    fc.property(line, fc.constantFrom('', '\uFEFF'), fc.boolean(), async (text, mark, isBigEndian) => {
       const bytes = Buffer.from(`${mark}${text}\n`, 'utf16le');
       await expect(readLines([isBigEndian ? bytes.swap16() : bytes], 1_000).next()).rejects.toThrow(/^line \d+ /);
     }),

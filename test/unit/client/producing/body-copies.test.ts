@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { BufferPool } from '../../../../src/client/buffer-pool.ts';
 import { BodyCopies, type CopiedBody } from '../../../../src/client/producing/body-copies.ts';
@@ -8,8 +8,8 @@ const step = fc.record({
   released: fc.array(fc.nat(), { maxLength: 2 }),
 });
 
-test('a copy keeps its bytes until its release, in whatever order and however often others are released', () => {
-  fc.assert(
+test('a copy keeps its bytes until its release, in whatever order and however often others are released', async () => {
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 60, size: 'max' }), (steps) => {
       const copies = new BodyCopies(new BufferPool());
       const messages: CopiedBody[] = [];

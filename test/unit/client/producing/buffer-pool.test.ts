@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { BufferPool } from '../../../../src/client/buffer-pool.ts';
 
@@ -28,9 +28,9 @@ describe('memory of batches and frames', () => {
     expect(pool.idleBytes).toBe(16 * MIB);
   });
 
-  test('nobody gets memory that another one holds, or less than was asked for', () => {
+  test('nobody gets memory that another one holds, or less than was asked for', async () => {
     const step = fc.record({ take: fc.boolean(), sizeBytes: fc.integer({ min: 1, max: 2 * MIB }), at: fc.nat() });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
         const pool = new BufferPool();
         const held: Buffer[] = [];

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { ProducerOptions } from '../../../../src/client/options.ts';
 import type { Producer } from '../../../../src/client/producing/producer.ts';
@@ -98,7 +98,7 @@ describe('a message that is too large for the broker', () => {
     );
     const turn = fc.array(fc.constantFrom('small', 'small', 'small', 'large'), { minLength: 1, maxLength: 6 });
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.array(turn, { minLength: 1, maxLength: 12 }),
         fc.array(verdicts, { maxLength: 30 }),
         async (turns, given) => {

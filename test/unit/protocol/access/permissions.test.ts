@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { ACTIONS, actionsIn, needsOf } from '../../../../src/protocol/access/actions.ts';
 import { PermissionRules } from '../../../../src/protocol/access/permission-rules.ts';
@@ -34,7 +34,7 @@ describe('decisions about permissions', () => {
     expect(billing.verdict('Topic', topic, action, host).allowed).toBe(allowed);
   });
 
-  it('lets the most specific entry decide, in any order of the entries', () => {
+  it('lets the most specific entry decide, in any order of the entries', async () => {
     const entries = [
       entry('Deny', 'All', '*'),
       entry('Allow', 'All', 'Topic:*'),
@@ -44,7 +44,7 @@ describe('decisions about permissions', () => {
     ];
     const allowed = (rules: PermissionRules, topic: string) =>
       rules.verdict('Topic', topic, 'Pub', '127.0.0.1').allowed;
-    fc.assert(
+    await fc.assert(
       fc.property(fc.shuffledSubarray(entries, { minLength: entries.length }), (shuffled) => {
         const rules = new PermissionRules(shuffled);
         expect(['x', 'ax', 'abx', 'abc'].map((topic) => allowed(rules, topic))).toEqual([true, false, true, false]);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 
 /**
  * Filter expressions once more, from semantics alone: a tree that prints itself in RocketMQ's grammar and is walked to

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { LedgerError } from '../../../../src/protocol/errors.ts';
 import type { PropertyList } from '../../../../src/protocol/properties.ts';
@@ -37,8 +37,8 @@ function refusal(text: string): string {
 }
 
 describe('filter expressions', () => {
-  test('what the compiled filter says of a message is what a walk over the expression says', () => {
-    fc.assert(
+  test('what the compiled filter says of a message is what a walk over the expression says', async () => {
+    await fc.assert(
       fc.property(expression, fc.array(properties, { minLength: 1, maxLength: 4 }), (node, all) => {
         fc.pre(node.text.length <= MAX_FILTER_CHARACTERS);
         const filter = new SqlFilter(node.text);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { Formation, type PeerIdentity } from '../../../../src/replica/membership/formation.ts';
 import { formedMembership, NOBODY } from '../../../../src/replica/membership/membership.ts';
@@ -69,8 +69,8 @@ describe('formation', () => {
     expect(formation.formedWith).toEqual({ 1: 'a', 2: 'b2', 3: 'c' });
   });
 
-  test('in any order of hearing, replicas that form agree on who formed', () => {
-    fc.assert(
+  test('in any order of hearing, replicas that form agree on who formed', async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.tuple(fc.integer({ min: 0, max: 2 }), fc.integer({ min: 0, max: 2 })), { maxLength: 40 }),
         (meetings) => {

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { PeerFrameError, PeerFrameType } from '../../../../src/protocol/peer-frame.ts';
 import type { Message } from '../../../../src/raft/types.ts';
@@ -47,8 +47,8 @@ const messages: fc.Arbitrary<Message> = fc.oneof(
 );
 
 describe('peer messages', () => {
-  test('every Raft message comes back as it was, with the sender’s clock', () => {
-    fc.assert(
+  test('every Raft message comes back as it was, with the sender’s clock', async () => {
+    await fc.assert(
       fc.property(messages, n, fc.nat(10), (message, wallMs, at) => {
         const memory = new Uint8Array(at + MAX_MESSAGE_HEAD_BYTES);
         const head = memory.subarray(at, at + encodeMessage(message, wallMs, memory, at));
@@ -60,9 +60,9 @@ describe('peer messages', () => {
     );
   });
 
-  test('any head gives a message or a PeerFrameError', () => {
+  test('any head gives a message or a PeerFrameError', async () => {
     const types = fc.constantFrom(...Object.values(PeerFrameType));
-    fc.assert(
+    await fc.assert(
       fc.property(
         types,
         fc.oneof(
@@ -82,8 +82,8 @@ describe('peer messages', () => {
     );
   });
 
-  test('snapshot slices come back as they were', () => {
-    fc.assert(
+  test('snapshot slices come back as they were', async () => {
+    await fc.assert(
       fc.property(
         fc.record({ term: n, index: n, lastTerm: n, position: n, offset: n, totalBytes: n, checksum: n }),
         (slice) => {

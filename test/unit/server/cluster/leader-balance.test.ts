@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { BrokerRecord, Member } from '../../../../src/routing/records.ts';
 import { balanceView, LeaderBalance, type LedGroup, planMoves } from '../../../../src/server/cluster/leader-balance.ts';
@@ -63,14 +63,14 @@ describe('plan', () => {
     expect(countsOf(HOSTS.slice(0, 3), done.groups)).toEqual([1, 1, 1]);
   });
 
-  test('any layout of groups with replicas on all hosts ends within one, in at most one move a group too many', () => {
+  test('any layout of groups with replicas on all hosts ends within one, in at most one move a group too many', async () => {
     const layout = fc.integer({ min: 2, max: 5 }).chain((hosts) =>
       fc.record({
         hosts: fc.constant(hosts),
         leaders: fc.array(fc.integer({ min: 0, max: hosts - 1 }), { minLength: 1, maxLength: 30 }),
       }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(layout, ({ hosts, leaders }) => {
         const names = HOSTS.slice(0, hosts);
         const all = names.map((_, i) => i);
@@ -86,9 +86,9 @@ describe('plan', () => {
     );
   });
 
-  test('the plan comes to rest for any placement of replicas, and never widens the spread', () => {
+  test('the plan comes to rest for any placement of replicas, and never widens the spread', async () => {
     const place = fc.uniqueArray(fc.integer({ min: 0, max: 4 }), { minLength: 1, maxLength: 3 });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(place, { minLength: 1, maxLength: 20 }), (places) => {
         const groups = groupsOn(...places);
         const before = countsOf(HOSTS, groups);

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test, vi } from 'vitest';
 import { BatchIndexes } from '../../../../../src/broker/pull/batch-indexes.ts';
 import type { DeliveryReference } from '../../../../../src/broker/references/state/delivery.ts';
@@ -176,7 +176,7 @@ describe.each([
   test('are the same messages for any maxBytes, and only a first message that is too large alone exceeds it', async () => {
     const message = fc.record({ sizeBytes: fc.oneof(fc.nat(300), fc.nat(3_000)), fails: fc.nat(9).map((n) => n > 0) });
     const messages = fc.array(message, { minLength: 1, maxLength: 30, size: 'max' });
-    const property = fc.asyncProperty(
+    const property = fc.property(
       messages,
       fc.boolean(),
       fc.integer({ min: 1, max: 20_000 }),

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { RetainedQueue } from '../../../../../src/broker/retention/extended/state/retained-queue.ts';
 import type { Assignment } from '../../../../../src/protocol/operations/groups.ts';
@@ -270,7 +270,7 @@ describe('a topic’s extended retention', () => {
 
   test('whenever leadership is lost, what is retained has no gap, no message twice, and each its own bytes', async () => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.array(
           fc.oneof(
             fc.integer({ min: 1, max: 40 }),

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { readU32 } from '../../../../../src/base/bytes.ts';
 import { encodeDelivery, WHOLE_BATCH } from '../../../../../src/broker/references/state/delivery.ts';
@@ -591,7 +591,7 @@ describe('what is still needed is relocated to the log’s head', () => {
 
   test('whenever leadership is lost, and whatever comes in between, nothing is lost and nothing twice', async () => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.array(
           fc.oneof(
             fc.integer({ min: 1, max: 60 }),

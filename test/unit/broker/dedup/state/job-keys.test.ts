@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { atOnce, NO_LIMIT } from '../../../../../src/base/task.ts';
 import { emptyRow, JobKeyRows } from '../../../../../src/broker/dedup/state/job-key-rows.ts';
@@ -311,9 +311,9 @@ describe('the table', () => {
     ]);
   });
 
-  test('agrees with a map, also as a copy', () => {
+  test('agrees with a map, also as a copy', async () => {
     const step = fc.tuple(fc.constantFrom('add', 'add', 'remove', 'place', 'copy'), fc.nat(60), fc.nat(5));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 300, size: 'max' }), (steps) => {
         let rows = new JobKeyRows();
         /** The position of each key's batch; null: it is placed. */

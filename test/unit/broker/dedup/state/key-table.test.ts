@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { atOnce, NO_LIMIT } from '../../../../../src/base/task.ts';
 import { KeyTable, NO_ROW } from '../../../../../src/broker/dedup/state/key-table.ts';
@@ -15,8 +15,8 @@ const step = fc.record({
   released: fc.nat(120),
 });
 
-test('the table agrees with a map, and one that is restored at any step ends with the same bytes', () => {
-  fc.assert(
+test('the table agrees with a map, and one that is restored at any step ends with the same bytes', async () => {
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 200, size: 'max' }), fc.nat(200), (steps, restoreAt) => {
       const model = new Map<number, number>();
       const table = new KeyTable();

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { OffsetRuns } from '../../../../../src/broker/pop/state/offset-runs.ts';
 
@@ -6,8 +6,8 @@ const SPACE = 60;
 const offset = fc.nat(SPACE);
 const change = fc.tuple(fc.constantFrom('add', 'add', 'delete', 'delete', 'deleteBelow'), offset, fc.nat(12));
 
-test('runs answer like a set of single offsets, and neighbouring ones are joined', () => {
-  fc.assert(
+test('runs answer like a set of single offsets, and neighbouring ones are joined', async () => {
+  await fc.assert(
     fc.property(fc.array(change, { maxLength: 40, size: 'max' }), offset, (changes, asked) => {
       const runs = new OffsetRuns();
       const model = new Set<number>();

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { readU32 } from '../../../../../src/base/bytes.ts';
 import { crc32 } from '../../../../../src/base/crc.ts';
@@ -36,8 +36,8 @@ const anyReference: fc.Arbitrary<DeliveryReference> = fc.record({
 const COMMAND = encodeCommand({ type: 'cut', position: 4096 });
 
 describe('delivery entries', () => {
-  test('an encoded delivery is decoded again, and each reference is found at its own position', () => {
-    fc.assert(
+  test('an encoded delivery is decoded again, and each reference is found at its own position', async () => {
+    await fc.assert(
       fc.property(fc.array(anyReference, { maxLength: 20 }), u32, (references, position) => {
         const body = encodeDelivery(COMMAND, references);
         expect(readU32(body, 0)).toBe(crc32(body.subarray(4)));
@@ -53,14 +53,14 @@ describe('delivery entries', () => {
     );
   });
 
-  test('reasons follow the references, each once, and a damaged one is rejected', () => {
+  test('reasons follow the references, each once, and a damaged one is rejected', async () => {
     const why = fc.option(
       fc.record({ member: fc.constantFrom('', 'w', '\uFEFFw'), reason: fc.string({ unit: 'grapheme' }) }),
       {
         nil: undefined,
       },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.tuple(anyReference, why), { maxLength: 8 }), (letters) => {
         const references = [...letters, ...letters].map(([reference, why]) =>
           why === undefined ? reference : { ...reference, why },
@@ -83,8 +83,8 @@ describe('delivery entries', () => {
     );
   });
 
-  test('a reference with a flipped bit is rejected, and so is half of one', () => {
-    fc.assert(
+  test('a reference with a flipped bit is rejected, and so is half of one', async () => {
+    await fc.assert(
       fc.property(anyReference, fc.integer({ min: 0, max: REFERENCE_BYTES * 8 - 1 }), (reference, bit) => {
         const body = encodeDelivery(COMMAND, [reference]);
         const at = body.length - REFERENCE_BYTES;

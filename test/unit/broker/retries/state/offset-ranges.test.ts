@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { OffsetRanges } from '../../../../../src/broker/retries/state/offset-ranges.ts';
 
@@ -8,7 +8,7 @@ const step = fc.record({
   count: fc.integer({ min: 1, max: 8 }),
 });
 
-test('ranges behave like a set of their offsets, and a copy does not change with them', () => {
+test('ranges behave like a set of their offsets, and a copy does not change with them', async () => {
   const property = fc.property(fc.array(step, { maxLength: 30, size: 'max' }), (steps) => {
     const ranges = new OffsetRanges();
     let model: number[] = [];
@@ -26,5 +26,5 @@ test('ranges behave like a set of their offsets, and a copy does not change with
       expect([copy.offsets(), copy.size]).toEqual([before, before.length]);
     }
   });
-  fc.assert(property);
+  await fc.assert(property);
 });

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { readU32 } from '../../../../../src/base/bytes.ts';
 import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
@@ -246,7 +246,7 @@ describe('topics over several broker groups', () => {
 });
 
 describe('assignment over several broker groups', () => {
-  test('whatever joins, leaves and grows: one target for each queue, members differ by one at most over all groups', () => {
+  test('whatever joins, leaves and grows: one target for each queue, members differ by one at most over all groups', async () => {
     const names = ['a', 'b', 'c'];
     const step = fc.oneof(
       fc.record({ kind: fc.constant('join' as const), member: fc.nat({ max: 6 }) }),
@@ -257,7 +257,7 @@ describe('assignment over several broker groups', () => {
         queues: fc.integer({ min: 1, max: 4 }),
       }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { minLength: 1, maxLength: 25 }), (steps) => {
         const groups = names.map((name) => new Group(name));
         let version = 1;

@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { atOnce, NO_LIMIT } from '../../../../../src/base/task.ts';
 import { StateLimits } from '../../../../../src/broker/limits.ts';
@@ -118,12 +118,12 @@ describe('outcomes against a plain list', () => {
     expect(wrong).toBe(0);
   });
 
-  test('after any additions, expiries and restores, both have the same outcomes and pack to the same numbers', () => {
+  test('after any additions, expiries and restores, both have the same outcomes and pack to the same numbers', async () => {
     const step = fc.oneof(
       fc.record({ add: fc.integer({ min: 1, max: 150 }) }),
       fc.constantFrom('half a day', 'restore'),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 20 }), (steps) => {
         const ended = new EndedTransactions();
         let list: number[][] = [];

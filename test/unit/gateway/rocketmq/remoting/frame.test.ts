@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { RemotingError } from '../../../../../src/gateway/rocketmq/remoting/codes.ts';
 import { Fields } from '../../../../../src/gateway/rocketmq/remoting/fields.ts';
@@ -49,13 +49,13 @@ function withJson(header: string): Buffer {
   return bytes;
 }
 
-test('frames are read as they were written, however the network cuts them', () => {
+test('frames are read as they were written, however the network cuts them', async () => {
   const property = fc.property(fc.array(frames, { maxLength: 4 }), fc.array(fc.nat(600)), (written, cuts) => {
     const bytes = Buffer.concat(written.map(encode));
     const ends = [...cuts.sort((a, b) => a - b), bytes.length];
     expect(readAll(ends.map((end, i) => bytes.subarray(ends[i - 1] ?? 0, end)))).toEqual(written);
   });
-  fc.assert(property, RUNS);
+  await fc.assert(property, RUNS);
 });
 
 test('a frame that arrives byte by byte is read', () => {
@@ -103,7 +103,7 @@ test.each([
   expect(() => readAll([bytes])).toThrow(reason);
 });
 
-test('damaged frames and bodies cause only the errors that the gateway expects', () => {
+test('damaged frames and bodies cause only the errors that the gateway expects', async () => {
   const changes = fc.array(fc.tuple(fc.nat(), fc.oneof(fc.nat(255), fc.constantFrom(0, 0x7f, 0x80, 0xff))), {
     minLength: 1,
     maxLength: 4,
@@ -126,7 +126,7 @@ test('damaged frames and bodies cause only the errors that the gateway expects',
       }
     }
   });
-  fc.assert(property, { ...RUNS, numRuns: 2_000 });
+  await fc.assert(property, { ...RUNS, numRuns: 2_000 });
   expect([...outcomes]).toEqual(
     expect.arrayContaining(['read', 'a header is not valid JSON', 'a binary header ends within a value']),
   );

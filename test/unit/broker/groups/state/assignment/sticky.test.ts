@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { crc32 } from '../../../../../../src/base/crc.ts';
 import { atOnce, NO_LIMIT } from '../../../../../../src/base/task.ts';
@@ -18,8 +18,8 @@ function ownersByName(
 }
 
 describe('sticky assignment', () => {
-  test('loads differ by at most one', () => {
-    fc.assert(
+  test('loads differ by at most one', async () => {
+    await fc.assert(
       fc.property(memberNames, fc.integer({ min: 1, max: 200 }), (members, queues) => {
         const loads = new Map(members.map((member) => [member, 0]));
         for (const owner of ownersByName('T', slice('a', queues), members))
@@ -31,12 +31,12 @@ describe('sticky assignment', () => {
     );
   });
 
-  test('a pure function: the order of members and of queues does not matter', () => {
-    fc.assert(
+  test('a pure function: the order of members and of queues does not matter', async () => {
+    await fc.assert(
       fc.property(
         memberNames,
         fc.integer({ min: 1, max: 60 }),
-        fc.infiniteStream(fc.nat()),
+        fc.iterator(fc.nat(), { minLength: Number.POSITIVE_INFINITY }),
         (members, count, noise) => {
           const shuffle = <T>(list: readonly T[]): T[] =>
             list

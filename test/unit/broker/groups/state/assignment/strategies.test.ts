@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { atOnce, NO_LIMIT } from '../../../../../../src/base/task.ts';
 import { assignInSteps } from '../../../../../../src/broker/groups/state/assignment/assign.ts';
@@ -79,8 +79,8 @@ const spread = (loads: readonly number[]): number => Math.max(...loads) - Math.m
 describe('rebalance strategies', () => {
   test.each(ALLOCATE_STRATEGIES)(
     '%s: every queue has a member or, where the strategy says so, nobody; the same again for the same',
-    (strategy) => {
-      fc.assert(
+    async (strategy) => {
+      await fc.assert(
         fc.property(world, ({ queues, members, brokerZones, machineRooms }) => {
           const of = plan(strategy, { brokerZones, machineRooms });
           const owners = assign(TOPIC, queues, members, of);
@@ -107,8 +107,8 @@ describe('rebalance strategies', () => {
 
   test.each(['sticky', 'averagely', 'averagelyByCircle'] as const)(
     '%s: shares differ by one at most over all broker groups',
-    (strategy) => {
-      fc.assert(
+    async (strategy) => {
+      await fc.assert(
         fc.property(placement, memberNames, (queues, names) => {
           const members = named(names);
           expect(spread(loadsOf(assign(TOPIC, queues, members, plan(strategy)), members))).toBeLessThanOrEqual(1);
@@ -125,8 +125,8 @@ describe('rebalance strategies', () => {
     expect(assign(TOPIC, slice('a', 2), members, plan('averagely')).join('')).toBe('xy');
   });
 
-  test('consistentHash: one that comes takes and moves nothing between others, one that goes gives only its own', () => {
-    fc.assert(
+  test('consistentHash: one that comes takes and moves nothing between others, one that goes gives only its own', async () => {
+    await fc.assert(
       fc.property(placement, memberNames, fc.stringMatching(/^[a-z]{13}@1$/), (queues, names, newcomer) => {
         const before = assign(TOPIC, queues, named(names), plan('consistentHash'));
         const after = assign(TOPIC, queues, named([...names, newcomer]), plan('consistentHash'));
@@ -155,8 +155,8 @@ describe('rebalance strategies', () => {
     expect(assign(TOPIC, [...slice('a', 2), ...slice('b', 2)], members, plan('byConfig'))).toEqual(['x', 'y', '', 'x']);
   });
 
-  test('byMachineRoom: the queues of the named rooms, evenly over all members', () => {
-    fc.assert(
+  test('byMachineRoom: the queues of the named rooms, evenly over all members', async () => {
+    await fc.assert(
       fc.property(world, ({ queues, members, brokerZones, machineRooms }) => {
         const owners = assign(TOPIC, queues, members, plan('byMachineRoom', { brokerZones, machineRooms }));
         expect(spread(loadsOf(owners, members))).toBeLessThanOrEqual(1);
@@ -164,8 +164,8 @@ describe('rebalance strategies', () => {
     );
   });
 
-  test('machineRoomNearby: a zone with members keeps its queues among them, evenly; one without gives them to all, evenly', () => {
-    fc.assert(
+  test('machineRoomNearby: a zone with members keeps its queues among them, evenly; one without gives them to all, evenly', async () => {
+    await fc.assert(
       fc.property(world, ({ queues, members, brokerZones }) => {
         const owners = assign(TOPIC, queues, members, plan('machineRoomNearby', { brokerZones }));
         const zoneOf = new Map<string, string>(brokerZones);

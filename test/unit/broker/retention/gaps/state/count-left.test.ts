@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { atOnce, NO_LIMIT } from '../../../../../../src/base/task.ts';
 import { CountedRuns } from '../../../../../../src/broker/jobs/state/counted-runs.ts';
@@ -16,7 +16,7 @@ function gapsOf(deleted: readonly number[]): Gaps {
   return atOnce(Gaps.of(Float64Array.from(bounds), NO_LIMIT));
 }
 
-test('an offset is subtracted once, in however many of gaps, removed jobs and send-backs it is', () => {
+test('an offset is subtracted once, in however many of gaps, removed jobs and send-backs it is', async () => {
   const property = fc.property(
     some,
     fc.option(some),
@@ -35,10 +35,10 @@ test('an offset is subtracted once, in however many of gaps, removed jobs and se
       expect(countLeft(from, to, { gaps: gapsOf(deleted), removed, sentBack })).toBe(left.length);
     },
   );
-  fc.assert(property, { numRuns: 2_000 });
+  await fc.assert(property, { numRuns: 2_000 });
 });
 
-test('gaps answer as the list of their offsets does, also after a trim', () => {
+test('gaps answer as the list of their offsets does, also after a trim', async () => {
   const property = fc.property(some, offset, offset, offset, (deleted, start, from, to) => {
     const gaps = gapsOf(deleted).after(Math.min(start, from));
     const within = deleted.filter((at) => at >= from && at < to);
@@ -53,5 +53,5 @@ test('gaps answer as the list of their offsets does, also after a trim', () => {
     ).toEqual(within);
     expect(gaps.startAfter(stored[0] as number, 1)).toBe(gaps.bounds[2] ?? Number.POSITIVE_INFINITY);
   });
-  fc.assert(property, { numRuns: 500 });
+  await fc.assert(property, { numRuns: 500 });
 });
