@@ -59,6 +59,6 @@ export const RESERVATION_CANARIES: readonly Canary[] = [
     caughtBy: ['wrong reason'],
     workloads: ['reservations'],
     config: { ...YOUNG_LOG, backlogPolicy: 'keep' },
-    plant: () => patch(LetterReasons.prototype, 'addTo', () => async (_queue, _from, references) => references),
+    plant: () => patch(LetterReasons.prototype, 'addTo', () => async (_queue, copied) => copied),
   },
 ];
