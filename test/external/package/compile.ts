@@ -1,14 +1,14 @@
 import { join } from 'node:path';
-import ts from 'typescript';
+import { API, flattenDiagnosticMessage, ModuleKind, type RawCompilerOptions, ScriptTarget } from 'typescript/sync';
 import { ROOT } from './ten-lines.ts';
 
 /** The settings of a user's project. */
-export const STRICT: ts.CompilerOptions = {
+export const STRICT: RawCompilerOptions = {
   strict: true,
   skipLibCheck: true,
   experimentalDecorators: true,
-  module: ts.ModuleKind.NodeNext,
-  target: ts.ScriptTarget.ES2024,
+  module: ModuleKind.NodeNext,
+  target: ScriptTarget.ES2024,
   lib: ['lib.es2024.d.ts', 'lib.esnext.disposable.d.ts'],
   types: ['node'],
   typeRoots: [join(ROOT, 'node_modules', '@types')],
@@ -21,25 +21,15 @@ export interface CompilerError {
   readonly text: string;
 }
 
-/** Parsing the libraries takes longer than checking the programs. */
-const parsed = new Map<string, ts.SourceFile | undefined>();
-
 /** @returns the errors in these files */
 export function compile(files: readonly string[]): CompilerError[] {
-  const host = ts.createCompilerHost(STRICT);
-  const getSourceFile: ts.CompilerHost['getSourceFile'] = (file, options) => {
-    if (!parsed.has(file)) parsed.set(file, host.getSourceFile(file, options));
-    return parsed.get(file);
-  };
-  const program = ts.createProgram(files, STRICT, { ...host, getSourceFile });
-  return files.flatMap((file) => {
-    const source = program.getSourceFile(file) as ts.SourceFile;
-    return [...program.getSyntacticDiagnostics(source), ...program.getSemanticDiagnostics(source)].map(
-      ({ start = 0, messageText }) => ({
-        file,
-        line: source.getLineAndCharacterOfPosition(start).line + 1,
-        text: ts.flattenDiagnosticMessageText(messageText, '\n'),
-      }),
-    );
-  });
+  using api = new API();
+  const program = api.createProgram(files, STRICT);
+  return files.flatMap((file) =>
+    [...program.getSyntacticDiagnostics(file), ...program.getSemanticDiagnostics(file)].map((diagnostic) => ({
+      file,
+      line: (diagnostic.startPosition?.line ?? 0) + 1,
+      text: flattenDiagnosticMessage(diagnostic, '\n'),
+    })),
+  );
 }

@@ -1,14 +1,15 @@
 import { resolve } from 'node:path';
-import ts from 'typescript';
+import { isCallExpression, isStringLiteral, isTemplateExpression, type Node, type SourceFile } from 'typescript/ast';
+import { API, type Type } from 'typescript/sync';
 import { expect, test } from 'vitest';
 import { EVENTS } from '../../../src/metrics/events.ts';
 
 const ROOT = resolve(import.meta.dirname, '../../..');
 
 /** The values of a union of string literals; empty for any other type. */
-function literalsOf(type: ts.Type | undefined): string[] {
-  const parts = type === undefined ? [] : type.isUnion() ? type.types : [type];
-  return parts.every((part) => part.isStringLiteral()) ? parts.map(({ value }) => value) : [];
+function literalsOf(type: Type | undefined): string[] {
+  const parts = type === undefined ? [] : type.isUnionType() ? type.getTypes() : [type];
+  return parts.every((part) => part.isStringLiteralType()) ? parts.map(({ value }) => value) : [];
 }
 
 /**
@@ -16,25 +17,24 @@ function literalsOf(type: ts.Type | undefined): string[] {
  * `role` or `failed`.
  */
 function reportedEvents(): Set<string> {
-  const { options } = ts.convertCompilerOptionsFromJson(
-    ts.readConfigFile(`${ROOT}/tsconfig.json`, ts.sys.readFile).config.compilerOptions,
-    ROOT,
-  );
-  const program = ts.createProgram([`${ROOT}/src/cli/main.ts`], options);
-  const checker = program.getTypeChecker();
+  using api = new API();
+  const { options } = api.parseConfigFile(`${ROOT}/tsconfig.json`);
+  const program = api.createProgram([`${ROOT}/src/cli/main.ts`], options);
+  const { checker } = program.getProject();
   const reported = new Set<string>();
-  const visit = (node: ts.Node): void => {
+  const visit = (node: Node): void => {
     if (
-      (ts.isStringLiteral(node) && node.text in EVENTS) ||
-      (ts.isTemplateExpression(node) && ts.isCallExpression(node.parent))
+      (isStringLiteral(node) && node.text in EVENTS) ||
+      (isTemplateExpression(node) && isCallExpression(node.parent))
     ) {
       const expected = literalsOf(checker.getContextualType(node));
       if (expected.length > 1 && expected.every((name) => name in EVENTS))
         for (const name of literalsOf(checker.getTypeAtLocation(node))) reported.add(name);
     }
-    ts.forEachChild(node, visit);
+    node.forEachChild(visit);
   };
-  for (const file of program.getSourceFiles()) if (file.fileName.startsWith(`${ROOT}/src/`)) visit(file);
+  for (const file of program.getSourceFileNames())
+    if (file.startsWith(`${ROOT}/src/`)) visit(program.getSourceFile(file) as SourceFile);
   return reported;
 }
 

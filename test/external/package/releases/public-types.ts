@@ -5,9 +5,20 @@
  * in every type that mentions the class. So each public type `X` of the release is renamed to `ReleasedX`, and the name
  * `X` then means today's type, as it does in a user's program after the upgrade.
  */
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import ts from 'typescript';
+import {
+  type ClassDeclaration,
+  type Declaration,
+  type InterfaceDeclaration,
+  isClassDeclaration,
+  isInterfaceDeclaration,
+  isTypeAliasDeclaration,
+  type Node,
+  type SourceFile,
+  type TypeAliasDeclaration,
+} from 'typescript/ast';
+import { API, type Checker, SymbolFlags, type Symbol as TypeScriptSymbol } from 'typescript/sync';
 import { compile, STRICT } from '../compile.ts';
 
 const ENTRY_POINTS = {
@@ -22,9 +33,9 @@ const WRITTEN =
 /** The compiler accepts a method whose parameter has become narrower, but not such a function. */
 const PRELUDE = 'type Strict<F> = F extends (...given: infer A) => infer R ? (...given: A) => R : F;';
 
-type TypeDeclaration = ts.ClassDeclaration | ts.InterfaceDeclaration | ts.TypeAliasDeclaration;
-const isType = (node: ts.Node): node is TypeDeclaration =>
-  ts.isClassDeclaration(node) || ts.isInterfaceDeclaration(node) || ts.isTypeAliasDeclaration(node);
+type TypeDeclaration = ClassDeclaration | InterfaceDeclaration | TypeAliasDeclaration;
+const isType = (node: Node): node is TypeDeclaration =>
+  isClassDeclaration(node) || isInterfaceDeclaration(node) || isTypeAliasDeclaration(node);
 const assigning = (from: string, to: string): string => `(value: ${from}): ${to} => value;`;
 
 /**
@@ -33,19 +44,20 @@ const assigning = (from: string, to: string): string => `(value: ${from}): ${to}
  */
 export function brokenUses(dir: string): Map<string, string> {
   const entries = Object.entries(ENTRY_POINTS).map(([name, module]) => ({ file: join(dir, `${name}.d.ts`), module }));
-  const program = ts.createProgram(
+  using api = new API();
+  const program = api.createProgram(
     entries.map(({ file }) => file),
     { ...STRICT, types: [] },
   );
-  const checker = program.getTypeChecker();
+  const { checker } = program.getProject();
   const texts = new Map<string, string>();
   const uses: (readonly [name: string, code: string])[] = [['prelude', PRELUDE]];
   for (const { file, module } of entries) {
-    const entry = checker.getSymbolAtLocation(program.getSourceFile(file) as ts.SourceFile) as ts.Symbol;
+    const entry = checker.getSymbolAtLocation(program.getSourceFile(file) as SourceFile) as TypeScriptSymbol;
     for (const exported of checker.getExportsOfModule(entry)) {
       const { name } = exported;
-      const symbol = exported.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(exported) : exported;
-      const declaration = symbol.declarations?.[0] as ts.Declaration;
+      const symbol = exported.flags & SymbolFlags.Alias ? checker.getAliasedSymbol(exported) : exported;
+      const declaration = symbol.declarations[0]?.resolve() as Declaration;
       const { fileName, text } = declaration.getSourceFile();
       const [today, released] = [`import('${module}').${name}`, `import('${fileName.replace(/d\.ts$/, 'js')}')`];
       if (module === ENTRY_POINTS.server) {
@@ -66,26 +78,28 @@ export function brokenUses(dir: string): Map<string, string> {
       uses.push(...usesOf(checker, declaration, today, `${released}.Released${name}`));
     }
   }
-  for (const { fileName, text } of program.getSourceFiles())
-    if (fileName.startsWith(dir)) writeFileSync(fileName, (texts.get(fileName) ?? text).replaceAll('#private;', ''));
+  for (const fileName of program.getSourceFileNames().filter((name) => name.startsWith(dir))) {
+    const text = texts.get(fileName) ?? readFileSync(fileName, 'utf8');
+    writeFileSync(fileName, text.replaceAll('#private;', ''));
+  }
   const file = join(dir, 'uses.ts');
   writeFileSync(file, uses.map(([, code]) => code).join('\n'));
   return new Map(compile([file]).map(({ line, text }) => [uses[line - 1]?.[0] as string, text]));
 }
 
 function* usesOf(
-  checker: ts.TypeChecker,
+  checker: Checker,
   node: TypeDeclaration,
   todayName: string,
   releasedName: string,
 ): Generator<[string, string]> {
   const name = node.name?.text as string;
-  const required = node.typeParameters?.filter((parameter) => parameter.default === undefined) ?? [];
+  const required = node.typeParameters?.filter((parameter) => parameter.defaultType === undefined) ?? [];
   const given = required.length === 0 ? '' : `<${required.map(() => 'any').join()}>`;
   const [today, released] = [todayName + given, releasedName + given];
-  if (ts.isTypeAliasDeclaration(node)) {
+  if (isTypeAliasDeclaration(node)) {
     // A union may get further members, such as error codes, but must not lose one.
-    const isUnion = checker.getTypeAtLocation(node).isUnion();
+    const isUnion = checker.getTypeAtLocation(node).isUnionType();
     if (!isUnion) yield [`read ${name}`, assigning(today, released)];
     if (isUnion || WRITTEN.test(name)) yield [`write ${name}`, assigning(released, today)];
     return;
@@ -97,8 +111,8 @@ function* usesOf(
       assigning(`${today}['${member.name}']`, `Strict<${released}['${member.name}']>`),
     ];
   }
-  if (ts.isInterfaceDeclaration(node) && WRITTEN.test(name)) yield [`write ${name}`, assigning(released, today)];
-  if (ts.isClassDeclaration(node) && /^Ledger|(Error|Marks|Store)$/.test(name)) {
+  if (isInterfaceDeclaration(node) && WRITTEN.test(name)) yield [`write ${name}`, assigning(released, today)];
+  if (isClassDeclaration(node) && /^Ledger|(Error|Marks|Store)$/.test(name)) {
     const construct = `new (...given: ConstructorParameters<typeof ${releasedName}>) => unknown`;
     yield [
       `new ${name}`,
