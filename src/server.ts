@@ -1,4 +1,6 @@
 /** Entry `ledgermq/server` of the package: starts a replica from a program. */
+import './base/node-version.ts';
+
 export { ConfigError } from './config.ts';
 export { type BrokerSettings, type RunningBroker, startBroker } from './server/process/start-broker.ts';
 export { Server } from './server/replica-server.ts';

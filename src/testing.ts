@@ -139,6 +139,11 @@ async function ready({ clock }: Io, server: Server): Promise<void> {
 
 async function makeTopics(endpoint: string, topics: Readonly<Record<string, number>>): Promise<void> {
   if (Object.keys(topics).length === 0) return;
-  await using client = new LedgerClient({ endpoints: endpoint });
-  for (const [topic, queues] of Object.entries(topics)) await client.admin().createTopic(topic, { queues });
+  // No `await using`: a Node that cannot parse this file would never reach the check of its version.
+  const client = new LedgerClient({ endpoints: endpoint });
+  try {
+    for (const [topic, queues] of Object.entries(topics)) await client.admin().createTopic(topic, { queues });
+  } finally {
+    await client.close();
+  }
 }

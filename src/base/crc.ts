@@ -1,28 +1,23 @@
 import { createRequire } from 'node:module';
-import * as zlib from 'node:zlib';
-import { shortCrc32 } from './short-crc.ts';
+import { crc32 as ofNode } from 'node:zlib';
 
 export type Crc32 = (bytes: Uint8Array, seed?: number) => number;
 
 /**
  * Returns the fastest CRC-32 that is available. The native package is first; it does not exist for every system and
- * processor, and an installation may omit it. Next is Node's own, from 22.2 on, at a third of the speed. The last one
- * is in JavaScript.
+ * processor, and an installation may omit it. Node's own has a third of its speed.
  * A bundle of the client finds the native package only if @node-rs/crc32 is installed beside it.
  * @param load loads the native package; throws where it is missing
  */
-export function fastestCrc32(load: () => { readonly crc32: Crc32 }, ofNode: Crc32 | undefined): Crc32 {
+export function fastestCrc32(load: () => { readonly crc32: Crc32 }): Crc32 {
   try {
     return load().crc32;
   } catch {
-    return ofNode ?? ((bytes, seed) => shortCrc32(bytes, 0, bytes.length, seed));
+    return ofNode;
   }
 }
 
-const fastest = fastestCrc32(
-  () => createRequire(import.meta.url)('@node-rs/crc32') as { readonly crc32: Crc32 },
-  zlib.crc32,
-);
+const fastest = fastestCrc32(() => createRequire(import.meta.url)('@node-rs/crc32') as { readonly crc32: Crc32 });
 
 /**
  * CRC-32 (IEEE 802.3), the checksum of batches, entries, groups, votes and snapshots.

@@ -10,7 +10,7 @@ const RESOURCE_TYPE = 'ledgermq';
 /** Binds a function to the present context. Each call gets its own scope, so enterWith() cannot reach a later one. */
 export function inFreshScopes<A extends unknown[], R>(callback: (...given: A) => R): (...given: A) => R {
   const origin = new AsyncResource(RESOURCE_TYPE);
-  // On Node 22, enterWith() changes the running resource, so no call may run in the origin itself.
+  // With --no-async-context-frame, enterWith() changes the running resource, so no call may run in the origin itself.
   const inOwnScope = (given: A): R => new AsyncResource(RESOURCE_TYPE).runInAsyncScope(callback, undefined, ...given);
   return (...given) => origin.runInAsyncScope(inOwnScope, undefined, given);
 }

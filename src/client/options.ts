@@ -206,7 +206,7 @@ export interface ProducerOptions {
   /** Maximum size of a message, body and properties together. Default 4 MiB, which is also the highest value. */
   readonly maxMessageBytes?: number;
   /**
-   * `zstd` (default) compresses the bodies of a batch together, if broker and Node support it and they get smaller.
+   * `zstd` (default) compresses the bodies of a batch together, if the broker supports it and they get smaller.
    * `none` saves CPU time.
    */
   readonly compressType?: CompressType;

@@ -2,7 +2,7 @@ import { getCompileCacheDir } from 'node:module';
 import { Worker } from 'node:worker_threads';
 import type { Clock, Timer } from '../../io/clock.ts';
 import type { TlsKeys } from '../../io/net.ts';
-import { type AcceptedSocket, transferListOf } from '../../io/node/socket-port.ts';
+import type { AcceptedSocket } from '../../io/node/socket-port.ts';
 import { within } from '../../io/waits.ts';
 import { enlargeYoungGeneration } from '../young-generation.ts';
 import type { Protocol } from './gateway.ts';
@@ -107,7 +107,7 @@ export class GatewayThread {
   accept(protocol: Protocol, socket: AcceptedSocket): void {
     try {
       if (this.#moving >= this.#maxMoving) return;
-      this.#worker.postMessage({ kind: 'accept', protocol, socket } satisfies ToGateway, transferListOf(socket));
+      this.#worker.postMessage({ kind: 'accept', protocol, socket } satisfies ToGateway, [socket]);
       this.#moving++;
     } catch (error) {
       // A move needs a second descriptor for a moment.

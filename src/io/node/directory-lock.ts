@@ -13,17 +13,6 @@ export const FORMER_PROCESS_MS = 5_000;
 const ASK_AGAIN_MS = 100;
 const SQLITE_BUSY = 5;
 
-/** Loads node:sqlite without its warning on stderr: releases before 24.15 print "experimental" at every start. */
-function sqlite(): typeof import('node:sqlite') {
-  const { emitWarning } = process;
-  process.emitWarning = () => undefined;
-  try {
-    return process.getBuiltinModule('node:sqlite');
-  } finally {
-    process.emitWarning = emitWarning;
-  }
-}
-
 /** References to the open databases: garbage collection would close them and release their locks. */
 const held = new Set<DatabaseSync>();
 
@@ -62,7 +51,8 @@ function lock(file: string): Disposable | null {
   // Check access first, because SQLite does not report why it cannot open a file.
   if (existsSync(file)) accessSync(file, constants.W_OK);
   else closeSync(openSync(file, 'a', FILE_MODE));
-  const database = new (sqlite().DatabaseSync)(file);
+  const sqlite = process.getBuiltinModule('node:sqlite');
+  const database = new sqlite.DatabaseSync(file);
   try {
     // The database is never written. With a journal on disk, a killed process would leave that file behind.
     database.exec('PRAGMA journal_mode = MEMORY; BEGIN EXCLUSIVE');

@@ -1,5 +1,4 @@
 import { createServer, type Server, Socket } from 'node:net';
-import type { Transferable } from 'node:worker_threads';
 import type { Clock, Timer } from '../clock.ts';
 import { listenerOf } from './sockets.ts';
 
@@ -60,17 +59,14 @@ export class SocketPort {
   }
 }
 
-/** The transfer list of a message that has this socket. Node's types do not list sockets as transferable. */
-export const transferListOf = (socket: AcceptedSocket): Transferable[] => [socket as unknown as Transferable];
-
 /**
- * Whether a socket can move to another thread. Early releases of Node 24 cannot do that, and on Windows a socket
- * belongs to one event loop.
+ * Whether a socket can move to another thread. Bun and Node before 26.6 cannot do that. On Windows it needs
+ * Node 26.7, and no test covers it.
  */
 export function canMoveSockets(): boolean {
   const socket = new Socket();
   try {
-    structuredClone(socket, { transfer: transferListOf(socket) });
+    structuredClone(socket, { transfer: [socket] });
     return false;
   } catch (error) {
     // Only a Node that can move sockets objects that this one is not connected.

@@ -6,7 +6,6 @@
 import { existsSync } from 'node:fs';
 import { resolve as absolutePath } from 'node:path';
 import { Worker } from 'node:worker_threads';
-import { nodeRefusal, OLDEST_BROKER_NODE } from '../../base/oldest-node.ts';
 import { ConfigError, type ConfigKey, type Configuration, type ReplicaAddress, type SETTINGS } from '../../config.ts';
 import { FORMER_PROCESS_MS, lockDirectory } from '../../io/node/directory-lock.ts';
 import { KEEP_OUT_OF_BUNDLES, programFile } from '../../io/node/programs.ts';
@@ -58,8 +57,6 @@ export type FromBroker =
  * port in use
  */
 export async function startBroker(settings: BrokerSettings = {}): Promise<RunningBroker> {
-  const refusal = nodeRefusal(process.versions.node, OLDEST_BROKER_NODE);
-  if (refusal !== null) throw new Error(`to run a broker, ledgermq ${refusal}`);
   if (!existsSync(WORKER))
     throw new ConfigError([`the broker's thread needs the file ${WORKER}, which is missing: ${KEEP_OUT_OF_BUNDLES}`]);
   if (typeof settings !== 'object' || settings === null || Array.isArray(settings))

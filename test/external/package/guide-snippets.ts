@@ -5,8 +5,6 @@ import { ROOT } from './ten-lines.ts';
 
 const GUIDE = join(ROOT, 'docs', 'guide');
 
-/** Libraries that the guide uses and the checkout does not install. */
-const LIBRARIES = "declare module '@opentelemetry/sdk-trace-node';";
 /** What a later snippet of a page may assume of the reader's application. The page's first program takes precedence. */
 const APPLICATION = `
 import type * as mq from 'ledgermq';
@@ -66,11 +64,7 @@ export function compileGuide(dir: string): { readonly snippets: number; readonly
     programs.push(written(`${page}.ts`, first));
     fragments.push(...later.map((snippet, at) => written(`${page}.${at + 2}.ts`, continuing(first, snippet))));
   }
-  const libraries = written('libraries.d.ts', LIBRARIES);
-  const errors = [
-    ...compile([libraries, ...programs]),
-    ...compile([libraries, written('application.ts', APPLICATION), ...fragments]),
-  ];
+  const errors = [...compile(programs), ...compile([written('application.ts', APPLICATION), ...fragments])];
   return {
     snippets: programs.length + fragments.length,
     errors: errors.map(

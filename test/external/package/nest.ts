@@ -18,7 +18,7 @@ const GUIDE = /^```ts\n([\s\S]*?)^```/m.exec(
 /** Each supported major version, with the kinds of module that are run with it. */
 export const NEST_VERSIONS = [
   { common: lowestVersionOf('@nestjs/common'), core: lowestVersionOf('@nestjs/core'), kinds: ['cjs'] },
-  { common: '11.2.14', core: '11.2.14', kinds: ['cjs'] },
+  { common: '11.2.16', core: '11.2.16', kinds: ['cjs'] },
   { common: devDependencies['@nestjs/common'], core: devDependencies['@nestjs/core'], kinds: ['cjs', 'mjs'] },
 ] as const;
 

@@ -1,7 +1,7 @@
 /**
  * Gives the client every kind of function, and records the tenant that each call finds in an AsyncLocalStorage. Each
  * call then enters a tenant of its own, which no later call may see. It is plain JavaScript, so that the installed
- * package can run it on Node 22, whose storage works differently.
+ * package can run it, also with --no-async-context-frame, where the storage works differently.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { DatabaseSync } from 'node:sqlite';

@@ -1,7 +1,8 @@
 import { crc32 as ofNode } from 'node:zlib';
 import { describe, expect, test } from 'vitest';
+import manifest from '../../../package.json' with { type: 'json' };
 import { crc32, fastestCrc32 } from '../../../src/base/crc.ts';
-import { nodeRefusal, OLDEST_BROKER_NODE, OLDEST_CLIENT_NODE } from '../../../src/base/oldest-node.ts';
+import { nodeRefusal, OLDEST_NODE } from '../../../src/base/oldest-node.ts';
 
 describe('what depends on the machine', () => {
   test('CRC-32 without the native package is the same, in one piece and in two', () => {
@@ -9,28 +10,22 @@ describe('what depends on the machine', () => {
       throw new Error('Cannot find native binding');
     };
     const bytes = Buffer.from('The same bytes have the same checksum on each machine.');
-    for (const other of [fastestCrc32(missing, ofNode), fastestCrc32(missing, undefined)]) {
-      expect(other(bytes)).toBe(crc32(bytes));
-      expect(other(bytes.subarray(20), other(bytes.subarray(0, 20)))).toBe(crc32(bytes));
-      expect(crc32(bytes.subarray(20), crc32(bytes.subarray(0, 20)))).toBe(crc32(bytes));
-    }
-    expect(fastestCrc32(missing, ofNode)).toBe(ofNode);
+    const other = fastestCrc32(missing);
+    expect(other).toBe(ofNode);
+    expect(other(bytes)).toBe(crc32(bytes));
+    expect(other(bytes.subarray(20), other(bytes.subarray(0, 20)))).toBe(crc32(bytes));
+    expect(crc32(bytes.subarray(20), crc32(bytes.subarray(0, 20)))).toBe(crc32(bytes));
   });
 
-  test.for<[string, string | null, string | null]>([
-    ['20.20.2', '22.15', '24.9'],
-    ['22.2.0', '22.15', '24.9'],
-    ['22.14.0', '22.15', '24.9'],
-    ['22.15.0', null, '24.9'],
-    ['23.7.0', '23.8', '24.9'],
-    ['23.11.1', null, '24.9'],
-    ['24.8.0', null, '24.9'],
-    ['24.9.0', null, null],
-    ['24.21.0', null, null],
-    ['25.0.0-nightly', null, null],
-  ])('on Node %s, the client asks for %s and a broker for %s', ([version, ...needed]) => {
-    expect([OLDEST_CLIENT_NODE, OLDEST_BROKER_NODE].map((oldest) => nodeRefusal(version, oldest))).toEqual(
-      needed.map((oldest) => oldest && `needs Node ${oldest} or newer; this is Node ${version}`),
-    );
+  test.for(['22.15.0', '24.21.0', '25.9.0', '26.0.0'])('Node %s is refused', (version) => {
+    expect(nodeRefusal(version)).toBe(`needs Node 26.1 or newer; this is Node ${version}`);
+  });
+
+  test.for(['26.1.0', '26.10.0', '27.0.0-nightly'])('Node %s is admitted', (version) => {
+    expect(nodeRefusal(version)).toBeNull();
+  });
+
+  test('package.json asks for the same Node', () => {
+    expect(manifest.engines.node).toBe(`>=${OLDEST_NODE}`);
   });
 });
