@@ -6,7 +6,7 @@
 program=$cache/limit/replicate
 need cc
 mkdir -p "$cache/limit"
-is_current "$program" "$rivals/limit" || cc -O2 -Wall -Wextra -pthread -o "$program" "$rivals/limit/replicate.c" >&2
+is_current "$program" "$rivals/limit" || cc -std=c23 -O2 -Wall -Wextra -pthread -o "$program" "$rivals/limit/replicate.c" >&2
 
 select_rows '(sync|async|batch)-[0-9]+|batch-[0-9]+-retention' "$@"
 for row in ${rows[@]+"${rows[@]}"}; do

@@ -13,7 +13,6 @@
 #include <poll.h>
 #include <pthread.h>
 #include <signal.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -23,14 +22,14 @@
 #include <time.h>
 #include <unistd.h>
 
-#define MESSAGE_BYTES 1024
-#define REPLICAS 3
+constexpr int MESSAGE_BYTES = 1024;
+constexpr int REPLICAS = 3;
 /* Groups in a replica's memory. A replica whose disk is this far behind stops reading. */
-#define SLOTS 128
+constexpr uint64_t SLOTS = 128;
 /* Size of a sparse file, more than a measurement fills. */
-#define SPARSE_BYTES (256ULL << 30)
-#define BLOCK_BYTES 4096
-#define MAX_SAMPLES (1 << 24)
+constexpr uint64_t SPARSE_BYTES = 256ULL << 30;
+constexpr size_t BLOCK_BYTES = 4096;
+constexpr size_t MAX_SAMPLES = 1 << 24;
 
 /* Whole blocks. Set once, before the processes start. */
 static size_t group_bytes;
@@ -71,7 +70,7 @@ static void require(bool holds, const char *what) {
 static uint64_t smaller(uint64_t left, uint64_t right) { return left < right ? left : right; }
 static uint64_t larger(uint64_t left, uint64_t right) { return left > right ? left : right; }
 
-static double now_s(void) {
+static double now_s() {
   struct timespec time;
   clock_gettime(CLOCK_MONOTONIC, &time);
   return time.tv_sec + time.tv_nsec / 1e9;
@@ -80,18 +79,18 @@ static double now_s(void) {
 /* Aligned for direct writes, and not zeros, which some disks do not store. */
 static char *allocate_groups(size_t count) {
   char *memory = aligned_alloc(BLOCK_BYTES, count * group_bytes);
-  require(memory != NULL, "memory");
+  require(memory != nullptr, "memory");
   return memset(memory, 'a', count * group_bytes);
 }
 
-static struct link open_link(void) {
+static struct link open_link() {
   struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}};
   struct sockaddr *generic = (struct sockaddr *)&address;
   socklen_t length = sizeof address;
   int listener = socket(AF_INET, SOCK_STREAM, 0), on = 1;
   require(bind(listener, generic, length) == 0 && listen(listener, 1) == 0 && getsockname(listener, generic, &length) == 0, "listen");
   struct link link = {.near = socket(AF_INET, SOCK_STREAM, 0)};
-  require(connect(link.near, generic, length) == 0 && (link.far = accept(listener, NULL, NULL)) >= 0, "connect");
+  require(connect(link.near, generic, length) == 0 && (link.far = accept(listener, nullptr, nullptr)) >= 0, "connect");
   close(listener);
   setsockopt(link.near, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
   setsockopt(link.far, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
@@ -146,11 +145,11 @@ static void *write_log(void *argument) {
     require(fdatasync(replica->file) == 0, "sync");
     send_or_end(replica->progress_socket, &durable, sizeof durable);
   }
-  return NULL;
+  return nullptr;
 }
 
-/* Receives groups from `source`, and gives each to the disk and to the followers. Never returns. */
-static void run_replica(const struct settings *settings, int file, int source, int progress_socket, const int *followers, int count) {
+/* Receives groups from `source`, and gives each to the disk and to the followers. */
+[[noreturn]] static void run_replica(const struct settings *settings, int file, int source, int progress_socket, const int *followers, int count) {
   struct replica replica = {
       .file = file,
       .progress_socket = progress_socket,
@@ -160,7 +159,7 @@ static void run_replica(const struct settings *settings, int file, int source, i
       .changed = PTHREAD_COND_INITIALIZER,
   };
   pthread_t writer;
-  require(pthread_create(&writer, NULL, write_log, &replica) == 0, "thread");
+  require(pthread_create(&writer, nullptr, write_log, &replica) == 0, "thread");
   for (;;) {
     char *group = replica.slots + replica.received % SLOTS * group_bytes;
     receive_or_end(source, group, group_bytes);
@@ -189,8 +188,8 @@ static void *commit(void *argument) {
   _exit(1);
 }
 
-/* Starts the followers as its children, so that no other process has an end of their connections. Never returns. */
-static void run_leader(const struct settings *settings, const int files[REPLICAS], int client) {
+/* Starts the followers as its children, so that no other process has an end of their connections. */
+[[noreturn]] static void run_leader(const struct settings *settings, const int files[REPLICAS], int client) {
   struct commit_sockets sockets = {.client = client};
   for (int at = 1; at < REPLICAS; at++) {
     struct link link = open_link();
@@ -200,14 +199,14 @@ static void run_leader(const struct settings *settings, const int files[REPLICAS
     if (child == 0) {
       close(client);
       for (int other = 1; other <= at; other++) close(sockets.progress[other]);
-      run_replica(settings, files[at], link.far, link.far, NULL, 0);
+      run_replica(settings, files[at], link.far, link.far, nullptr, 0);
     }
     close(link.far);
   }
   struct link own = open_link();
   sockets.progress[0] = own.near;
   pthread_t committer;
-  require(pthread_create(&committer, NULL, commit, &sockets) == 0, "thread");
+  require(pthread_create(&committer, nullptr, commit, &sockets) == 0, "thread");
   run_replica(settings, files[0], client, own.far, sockets.progress + 1, REPLICAS - 1);
 }
 
@@ -231,7 +230,7 @@ static void print_result(const struct settings *settings, double *latencies_s, s
 static void run_client(const struct settings *settings, int leader) {
   const char *group = allocate_groups(1);
   double *sent_s = calloc(settings->groups_in_flight, sizeof *sent_s), *latencies_s = calloc(MAX_SAMPLES, sizeof *latencies_s);
-  require(sent_s != NULL && latencies_s != NULL, "memory");
+  require(sent_s != nullptr && latencies_s != nullptr, "memory");
   double from_s = now_s() + settings->warmup_s, until_s = from_s + settings->measured_s;
   size_t samples = 0;
   for (uint64_t sent = 0, acknowledged = 0, committed; now_s() < until_s;) {
@@ -280,6 +279,6 @@ int main(int count, char **arguments) {
   run_client(&settings, link.near);
   close(link.near);
   char nothing;
-  require(read(running[0], &nothing, 1) == 0 && waitpid(leader, NULL, 0) == leader, "wait");
+  require(read(running[0], &nothing, 1) == 0 && waitpid(leader, nullptr, 0) == leader, "wait");
   return 0;
 }

@@ -37,20 +37,20 @@ static size_t waiting, waiting_bytes;
 static uint64_t packets, reordered, dropped, sequences, last_sequence[2];
 static uint32_t state;
 
-static uint64_t now_us(void) {
+static uint64_t now_us() {
   struct timespec at;
   clock_gettime(CLOCK_MONOTONIC, &at);
   return (uint64_t)at.tv_sec * 1000000 + at.tv_nsec / 1000;
 }
 
-static uint32_t draw(void) {
+static uint32_t draw() {
   uint32_t z = state += 0x9e3779b9u;
   z = (z ^ (z >> 16)) * 0x21f0aaadu;
   z = (z ^ (z >> 15)) * 0x735a2d97u;
   return z ^ (z >> 15);
 }
 
-static int before(const struct frame *a, const struct frame *b) {
+static bool before(const struct frame *a, const struct frame *b) {
   return a->due_us != b->due_us ? a->due_us < b->due_us : a->sequence < b->sequence;
 }
 
@@ -61,7 +61,7 @@ static void push(struct frame *frame) {
   waiting_bytes += frame->bytes;
 }
 
-static struct frame *pop(void) {
+static struct frame *pop() {
   struct frame *first = heap[0], *last = heap[--waiting];
   size_t at = 0;
   for (size_t child; (child = 2 * at + 1) < waiting; at = child) {
@@ -91,9 +91,9 @@ static void receive(const int *sockets, int from, uint64_t delay_us, uint64_t ji
     ssize_t size = recv(sockets[from], bytes, sizeof bytes, 0);
     if (size <= 0) return;
     packets++;
-    struct frame *frame = NULL;
+    struct frame *frame = nullptr;
     if (waiting < MAX_WAITING && waiting_bytes + size <= MAX_WAITING_BYTES) frame = malloc(sizeof *frame + size);
-    if (frame == NULL) {
+    if (frame == nullptr) {
       dropped++;
       continue;
     }
@@ -116,7 +116,7 @@ static void send_due(const int *sockets) {
   }
 }
 
-static void report(void) {
+static void report() {
   printf("%llu %llu %llu\n", (unsigned long long)packets, (unsigned long long)reordered, (unsigned long long)dropped);
   fflush(stdout);
 }
@@ -128,15 +128,15 @@ int main(int n, char **words) {
     perror("relay");
     return 1;
   }
-  uint64_t delay_us = strtoull(words[3], NULL, 10), jitter_us = strtoull(words[4], NULL, 10), reported = now_us();
-  state = strtoul(words[5], NULL, 10);
+  uint64_t delay_us = strtoull(words[3], nullptr, 10), jitter_us = strtoull(words[4], nullptr, 10), reported = now_us();
+  state = strtoul(words[5], nullptr, 10);
   struct pollfd ready[3] = {{sockets[0], POLLIN, 0}, {sockets[1], POLLIN, 0}, {0, POLLIN, 0}};
   report();
   for (;;) {
     uint64_t now = now_us(), wait_us = REPORT_MS * 1000;
     if (waiting > 0) wait_us = heap[0]->due_us > now ? heap[0]->due_us - now : 0;
     struct timespec wait = {wait_us / 1000000, wait_us % 1000000 * 1000};
-    if (ppoll(ready, 3, &wait, NULL) < 0 && errno != EINTR) return 1;
+    if (ppoll(ready, 3, &wait, nullptr) < 0 && errno != EINTR) return 1;
     for (int from = 0; from < 2; from++) receive(sockets, from, delay_us, jitter_us);
     send_due(sockets);
     if (now_us() - reported >= REPORT_MS * 1000) {

@@ -6,7 +6,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-static const uint64_t MAGIC = 0x31554d4c; /* "LMU1" */
+static constexpr uint64_t MAGIC = 0x31554d4c; /* "LMU1" */
 
 struct arena *arena;
 static uint8_t *ring;
@@ -18,24 +18,24 @@ static struct record *at(uint64_t position) { return (struct record *)(ring + po
 /* A pad may be as short as `size` and `kind`, so nothing else of it may be read. */
 #define EACH_RECORD(record)                                                                                              \
   for (uint64_t position_ = arena->tail; position_ < arena->head; position_ += at(position_)->size)                       \
-    for (struct record *record = at(position_); record != NULL; record = NULL)                                           \
+    for (struct record *record = at(position_); record != nullptr; record = nullptr)                                           \
       if (record->kind != KIND_PAD && record->state != STATE_FREE)
 
 void *mapped(const char *path, uint64_t *size) {
   int fd = real_open(path, O_RDWR | O_CLOEXEC);
   struct stat st;
-  if (fd < 0 || fstat(fd, &st) != 0) return NULL;
-  void *at = mmap(NULL, st.st_size, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+  if (fd < 0 || fstat(fd, &st) != 0) return nullptr;
+  void *at = mmap(nullptr, st.st_size, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
   close(fd);
-  if (size != NULL) *size = st.st_size;
-  return at == MAP_FAILED ? NULL : at;
+  if (size != nullptr) *size = st.st_size;
+  return at == MAP_FAILED ? nullptr : at;
 }
 
 void open_records(const char *arena_path, const char *volume) {
   uint64_t size = 0;
   snprintf(links, sizeof links, "%s/.undo", volume);
   arena = mapped(arena_path, &size);
-  if (arena == NULL) return;
+  if (arena == nullptr) return;
   ring = (uint8_t *)arena + sizeof *arena;
   if (arena->magic != MAGIC) {
     arena->size = size - sizeof *arena;
@@ -48,7 +48,7 @@ void open_records(const char *arena_path, const char *volume) {
   }
 }
 
-int recording(void) { return arena != NULL && (control->mode & RECORD) != 0; }
+bool recording() { return arena != nullptr && (control->mode & RECORD) != 0; }
 
 static void forget_link(const struct record *record) {
   if (record->link == 0) return;
@@ -62,7 +62,7 @@ static struct record *allocate(uint32_t kind, size_t extra) {
   uint64_t need = (sizeof(struct record) + extra + 7) & ~(uint64_t)7;
   if (need > arena->size / 4) {
     count(&control->skipped);
-    return NULL;
+    return nullptr;
   }
   uint64_t to_end = arena->size - arena->head % arena->size;
   uint64_t pad = to_end < need ? to_end : 0;
@@ -70,7 +70,7 @@ static struct record *allocate(uint32_t kind, size_t extra) {
     struct record *oldest = at(arena->tail);
     if (oldest->kind != KIND_PAD && oldest->state == STATE_OPEN) {
       count(&control->skipped);
-      return NULL;
+      return nullptr;
     }
     if (oldest->kind != KIND_PAD && oldest->state != STATE_FREE) {
       count(&control->evicted);
@@ -100,8 +100,8 @@ static void publish(struct record *record) {
   count(&control->records);
 }
 
-void finish(struct record *record, int happened) {
-  if (record == NULL) return;
+void finish(struct record *record, bool happened) {
+  if (record == nullptr) return;
   pthread_mutex_lock(&lock);
   record->done_sequence = ++arena->sequence;
   record->state = happened ? STATE_DONE : STATE_FREE;
@@ -130,7 +130,7 @@ struct record *record_change(int fd, const struct stat *st, uint32_t kind, off64
   size_t old = offset >= st->st_size ? 0 : (size_t)(st->st_size - offset) < bytes ? (size_t)(st->st_size - offset) : bytes;
   pthread_mutex_lock(&lock);
   struct record *record = allocate(kind, old);
-  if (record != NULL) {
+  if (record != nullptr) {
     record->inode = st->st_ino;
     record->offset = offset;
     record->old_length = st->st_size;
@@ -154,17 +154,17 @@ void note_durable(int fd, ino_t inode, off64_t offset, size_t bytes) {
   pthread_mutex_unlock(&lock);
 }
 
-uint64_t sequence_now(void) {
+uint64_t sequence_now() {
   pthread_mutex_lock(&lock);
   uint64_t now = arena->sequence;
   pthread_mutex_unlock(&lock);
   return now;
 }
 
-void note_synced(ino_t inode, int directory, uint64_t before) {
+void note_synced(ino_t inode, bool directory, uint64_t before) {
   pthread_mutex_lock(&lock);
   EACH_RECORD(record) {
-    int is_name = record->kind != KIND_WRITE && record->kind != KIND_TRUNCATE;
+    bool is_name = record->kind != KIND_WRITE && record->kind != KIND_TRUNCATE;
     if (record->inode != inode || is_name != directory || record->state != STATE_DONE || record->done_sequence > before) continue;
     record->state = STATE_FREE;
     forget_link(record);
@@ -173,16 +173,16 @@ void note_synced(ino_t inode, int directory, uint64_t before) {
 }
 
 struct record *record_name(uint32_t kind, const struct stat *directory, const char *path, const char *second, const char *lost) {
-  size_t first_bytes = strlen(path) + 1, second_bytes = second == NULL ? 0 : strlen(second) + 1;
+  size_t first_bytes = strlen(path) + 1, second_bytes = second == nullptr ? 0 : strlen(second) + 1;
   pthread_mutex_lock(&lock);
   struct record *record = allocate(kind, first_bytes + second_bytes);
-  if (record != NULL) {
+  if (record != nullptr) {
     record->inode = directory->st_ino;
     record->path_bytes = first_bytes + second_bytes;
     memcpy(record + 1, path, first_bytes);
-    if (second != NULL) memcpy((char *)(record + 1) + first_bytes, second, second_bytes);
-    int kept = 1;
-    if (lost != NULL && access(lost, F_OK) == 0) {
+    if (second != nullptr) memcpy((char *)(record + 1) + first_bytes, second, second_bytes);
+    bool kept = true;
+    if (lost != nullptr && access(lost, F_OK) == 0) {
       char link_path[MAX_PATH + 32];
       record->link = ++arena->links;
       snprintf(link_path, sizeof link_path, "%s/%llu", links, (unsigned long long)record->link);
@@ -192,7 +192,7 @@ struct record *record_name(uint32_t kind, const struct stat *directory, const ch
     if (kept) publish(record);
     else {
       count(&control->skipped);
-      record = NULL;
+      record = nullptr;
     }
   }
   pthread_mutex_unlock(&lock);

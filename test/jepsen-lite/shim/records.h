@@ -47,26 +47,26 @@ extern struct control *control;
 extern struct arena *arena;
 
 /* Also before the constructor: those of other libraries write and open. */
-void resolve(void);
+void resolve();
 extern int (*real_open)(const char *, int, ...);
 extern int (*real_unlink)(const char *);
 
 void count(uint64_t *counter);
 /* @param volume for hard links that keep files whose names go away */
 void open_records(const char *arena_path, const char *volume);
-int recording(void);
+bool recording();
 
 /* Before a change of a file, and `finish` behind it. */
 struct record *record_change(int fd, const struct stat *st, uint32_t kind, off64_t offset, size_t bytes);
 /* `lost`: a file whose name goes away; a hard link keeps it. */
 struct record *record_name(uint32_t kind, const struct stat *directory, const char *path, const char *second, const char *lost);
-void finish(struct record *record, int happened);
+void finish(struct record *record, bool happened);
 
 /* What has become durable below older records is what a loss of power goes back to. */
 void note_durable(int fd, ino_t inode, off64_t offset, size_t bytes);
-uint64_t sequence_now(void);
+uint64_t sequence_now();
 /* Only what was done before the sync began (`sequence_now`) is covered by it. */
-void note_synced(ino_t inode, int directory, uint64_t before);
+void note_synced(ino_t inode, bool directory, uint64_t before);
 void *mapped(const char *path, uint64_t *size);
 
 #pragma GCC visibility pop

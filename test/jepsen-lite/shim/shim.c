@@ -37,8 +37,8 @@ static int (*real_rename)(const char *, const char *);
 int (*real_unlink)(const char *);
 int (*real_open)(const char *, int, ...);
 
-void resolve(void) {
-  if (__builtin_expect(real_open != NULL, 1)) return;
+void resolve() {
+  if (__builtin_expect(real_open != nullptr, 1)) return;
   real_pwrite = dlsym(RTLD_NEXT, "pwrite64");
   real_write = dlsym(RTLD_NEXT, "write");
   real_writev = dlsym(RTLD_NEXT, "writev");
@@ -51,46 +51,46 @@ void resolve(void) {
   real_open = dlsym(RTLD_NEXT, "open64");
 }
 
-__attribute__((constructor)) static void begin(void) {
+[[gnu::constructor]] static void begin() {
   resolve();
   const char *control_path = getenv("CHAOS_CONTROL"), *arena_path = getenv("CHAOS_ARENA"), *volume = getenv("CHAOS_VOLUME");
   struct stat st;
-  if (control_path == NULL || volume == NULL || stat(volume, &st) != 0) return;
+  if (control_path == nullptr || volume == nullptr || stat(volume, &st) != 0) return;
   device = st.st_dev;
-  if (arena_path != NULL) open_records(arena_path, volume);
-  control = mapped(control_path, NULL);
+  if (arena_path != nullptr) open_records(arena_path, volume);
+  control = mapped(control_path, nullptr);
 }
 
 void count(uint64_t *counter) { __atomic_add_fetch(counter, 1, __ATOMIC_RELAXED); }
 
 /* ---- which calls are struck ---- */
 
-static int in_scope(int fd, struct stat *st) {
-  return control != NULL && fstat(fd, st) == 0 && st->st_dev == device && S_ISREG(st->st_mode);
+static bool in_scope(int fd, struct stat *st) {
+  return control != nullptr && fstat(fd, st) == 0 && st->st_dev == device && S_ISREG(st->st_mode);
 }
 
-static uint32_t draw(void) {
+static uint32_t draw() {
   uint32_t z = control->seed + 0x9e3779b9u * __atomic_add_fetch(&draws, 1, __ATOMIC_RELAXED);
   z = (z ^ (z >> 16)) * 0x21f0aaadu;
   z = (z ^ (z >> 15)) * 0x735a2d97u;
   return z ^ (z >> 15);
 }
 
-static int struck(uint32_t mode) {
-  if (control == NULL || (control->mode & mode) == 0) return 0;
+static bool struck(uint32_t mode) {
+  if (control == nullptr || (control->mode & mode) == 0) return false;
   return control->one_in <= 1 || draw() % control->one_in == 0;
 }
 
-static int syncs_each_write(int fd) { return (fcntl(fd, F_GETFL) & O_DSYNC) != 0; }
+static bool syncs_each_write(int fd) { return (fcntl(fd, F_GETFL) & O_DSYNC) != 0; }
 
-static int directory_of(const char *path, struct stat *st) {
+static bool directory_of(const char *path, struct stat *st) {
   char parent[MAX_PATH];
   const char *slash = strrchr(path, '/');
-  size_t bytes = slash == NULL ? 0 : slash == path ? 1 : (size_t)(slash - path);
-  if (control == NULL || bytes >= sizeof parent) return 0;
+  size_t bytes = slash == nullptr ? 0 : slash == path ? 1 : (size_t)(slash - path);
+  if (control == nullptr || bytes >= sizeof parent) return false;
   memcpy(parent, bytes == 0 ? "." : path, bytes == 0 ? 1 : bytes);
   parent[bytes == 0 ? 1 : bytes] = 0;
-  return stat(parent, st) == 0 && st->st_dev == device && strstr(path, "/.undo") == NULL;
+  return stat(parent, st) == 0 && st->st_dev == device && strstr(path, "/.undo") == nullptr;
 }
 
 /* ---- writes ---- */
@@ -102,7 +102,7 @@ static size_t total_of(const struct iovec *parts, int n) {
 }
 
 /* Some of the sectors reach the disk, in no order, and then the power is gone. */
-static void tear(int fd, const struct iovec *parts, int n, off64_t offset) {
+[[noreturn]] static void tear(int fd, const struct iovec *parts, int n, off64_t offset) {
   count(&control->torn_writes);
   size_t total = total_of(parts, n), done = 0;
   uint8_t *bytes = malloc(total);
@@ -130,7 +130,7 @@ static ssize_t part_of(int fd, const struct iovec *parts, size_t bytes, off64_t 
  * libuv goes on by itself where a write was short, and tells its caller only when that fails: so what follows at once in the same
  * thread finds no room, and the next attempt does again.
  */
-static __thread struct {
+static thread_local struct {
   int left, fd;
   off64_t offset;
 } short_of;
@@ -143,15 +143,15 @@ static ssize_t on_write(int fd, const struct iovec *parts, int n, off64_t offset
   count(&control->writes);
   off64_t position = offset >= 0 ? offset : (fcntl(fd, F_GETFL) & O_APPEND) ? st.st_size : lseek64(fd, 0, SEEK_CUR);
   size_t total = total_of(parts, n);
-  int durable = syncs_each_write(fd);
+  bool durable = syncs_each_write(fd);
   if (struck(FAIL_WRITE)) {
     count(&control->failed_writes);
     errno = EIO;
     return -1;
   }
   if (durable && total >= 2 * SECTOR_BYTES && struck(TEAR)) tear(fd, parts, n, position);
-  int failing = durable && struck(FAIL_SYNC);
-  struct record *record = recording() && (failing || !durable) ? record_change(fd, &st, KIND_WRITE, position, total) : NULL;
+  bool failing = durable && struck(FAIL_SYNC);
+  struct record *record = recording() && (failing || !durable) ? record_change(fd, &st, KIND_WRITE, position, total) : nullptr;
   ssize_t written;
   if (short_of.left && short_of.fd == fd && short_of.offset == offset) {
     written = -1;
@@ -181,17 +181,14 @@ static ssize_t on_write(int fd, const struct iovec *parts, int n, off64_t offset
   return written;
 }
 
-static ssize_t call_pwrite(int fd, const struct iovec *parts, int n, off64_t offset) {
-  (void)n;
+static ssize_t call_pwrite(int fd, const struct iovec *parts, int, off64_t offset) {
   return real_pwrite(fd, parts[0].iov_base, parts[0].iov_len, offset);
 }
-static ssize_t call_write(int fd, const struct iovec *parts, int n, off64_t offset) {
-  (void)n, (void)offset;
+static ssize_t call_write(int fd, const struct iovec *parts, int, off64_t) {
   return real_write(fd, parts[0].iov_base, parts[0].iov_len);
 }
 static ssize_t call_pwritev(int fd, const struct iovec *parts, int n, off64_t offset) { return real_pwritev(fd, parts, n, offset); }
-static ssize_t call_writev(int fd, const struct iovec *parts, int n, off64_t offset) {
-  (void)offset;
+static ssize_t call_writev(int fd, const struct iovec *parts, int n, off64_t) {
   return real_writev(fd, parts, n);
 }
 
@@ -221,9 +218,9 @@ int ftruncate64(int fd, off64_t length) {
     return -1;
   }
   off64_t cut = st.st_size - length;
-  int recorded = recording() && cut <= MAX_TAIL_BYTES;
+  bool recorded = recording() && cut <= MAX_TAIL_BYTES;
   if (recording() && !recorded) count(&control->skipped);
-  struct record *record = recorded ? record_change(fd, &st, KIND_TRUNCATE, length, cut > 0 ? cut : 0) : NULL;
+  struct record *record = recorded ? record_change(fd, &st, KIND_TRUNCATE, length, cut > 0 ? cut : 0) : nullptr;
   int result = real_ftruncate(fd, length), saved = errno;
   finish(record, result == 0);
   errno = saved;
@@ -233,14 +230,14 @@ int ftruncate(int fd, off_t length) { return ftruncate64(fd, length); }
 
 static int on_sync(int fd, int (*call)(int)) {
   struct stat st;
-  if (control == NULL || fstat(fd, &st) != 0 || st.st_dev != device) return call(fd);
+  if (control == nullptr || fstat(fd, &st) != 0 || st.st_dev != device) return call(fd);
   count(&control->syncs);
   if (struck(FAIL_SYNC)) {
     count(&control->failed_syncs);
     errno = EIO;
     return -1;
   }
-  uint64_t before = arena == NULL ? 0 : sequence_now();
+  uint64_t before = arena == nullptr ? 0 : sequence_now();
   int result = call(fd), saved = errno;
   if (result == 0 && recording()) note_synced(st.st_ino, S_ISDIR(st.st_mode), before);
   errno = saved;
@@ -265,7 +262,7 @@ int rename(const char *from, const char *to) {
     errno = EIO;
     return -1;
   }
-  struct record *record = recording() ? record_name(KIND_RENAME, &directory, from, to, to) : NULL;
+  struct record *record = recording() ? record_name(KIND_RENAME, &directory, from, to, to) : nullptr;
   int result = real_rename(from, to), saved = errno;
   finish(record, result == 0);
   errno = saved;
@@ -276,7 +273,7 @@ int unlink(const char *path) {
   struct stat directory;
   resolve();
   if (!directory_of(path, &directory) || !recording()) return real_unlink(path);
-  struct record *record = record_name(KIND_UNLINK, &directory, path, NULL, path);
+  struct record *record = record_name(KIND_UNLINK, &directory, path, nullptr, path);
   int result = real_unlink(path), saved = errno;
   finish(record, result == 0);
   errno = saved;
@@ -286,8 +283,8 @@ int unlink(const char *path) {
 static int on_open(const char *path, int flags, mode_t mode) {
   struct stat directory;
   resolve();
-  int creates = (flags & O_CREAT) != 0 && directory_of(path, &directory) && recording() && access(path, F_OK) != 0;
-  struct record *record = creates ? record_name(KIND_CREATE, &directory, path, NULL, NULL) : NULL;
+  bool creates = (flags & O_CREAT) != 0 && directory_of(path, &directory) && recording() && access(path, F_OK) != 0;
+  struct record *record = creates ? record_name(KIND_CREATE, &directory, path, nullptr, nullptr) : nullptr;
   int fd = real_open(path, flags, mode), saved = errno;
   finish(record, fd >= 0);
   errno = saved;

@@ -42,10 +42,10 @@ export async function compileShim(directory: string): Promise<string> {
 /** @throws HostsUnavailable without a compiler, Error with the compiler's output */
 export async function compile(args: readonly string[]): Promise<void> {
   try {
-    await run('gcc', ['-O2', '-Wall', '-Wextra', '-Werror', ...args]);
+    await run('gcc', ['-std=c23', '-O2', '-Wall', '-Wextra', '-Werror', ...args]);
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT')
-      throw new HostsUnavailable('no `gcc`: install gcc and libc6-dev');
+      throw new HostsUnavailable('no `gcc`: install GCC 16 and libc6-dev');
     throw error;
   }
 }
