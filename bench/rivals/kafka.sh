@@ -3,7 +3,7 @@
 # Each write is synced (flush.messages=1), unless SYNCED=no, which is Kafka's default.
 # usage: kafka.sh ROW…     rows: sync-N async-N batch-N consume
 . "$(dirname "$0")/common.sh"
-version=${KAFKA_VERSION:-4.3.2}
+version=${KAFKA_VERSION:-4.4.0}
 home=$cache/kafka-$version
 need java javac mvn
 if [ ! -e "$home/complete" ]; then
@@ -13,14 +13,14 @@ if [ ! -e "$home/complete" ]; then
   <modelVersion>4.0.0</modelVersion><groupId>ledgermq</groupId><artifactId>kafka</artifactId><version>0</version>
   <dependencies>
     <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka_2.13</artifactId><version>$version</version></dependency>
-    <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>1.7.36</version></dependency>
+    <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>2.0.20</version></dependency>
   </dependencies>
 </project>
 END
   mvn -q -B -f "$home/pom.xml" dependency:copy-dependencies -DincludeScope=runtime "-DoutputDirectory=$home" >&2
   touch "$home/complete"
 fi
-is_current "$home/load/KafkaLoad.class" "$rivals/java" || javac -cp "$home/*" -d "$home/load" "$rivals"/java/{Load,KafkaLoad}.java
+is_current "$home/load/KafkaLoad.class" "$rivals/java" || javac --release 25 -cp "$home/*" -d "$home/load" "$rivals"/java/{Load,KafkaLoad}.java
 
 select_rows '(sync|async|batch)-[0-9]+|consume' "$@"
 [ ${#rows[@]} -gt 0 ] || exit 0

@@ -2,7 +2,7 @@
 # NATS JetStream with its Node client: three servers, and streams in files with three replicas. Each write is synced, unless SYNCED=no.
 # usage: nats.sh ROW…     rows: sync-N async-N e2e-N curve consume pop dedup jobs jobs-distant
 . "$(dirname "$0")/common.sh"
-version=${NATS_VERSION:-2.15.2}
+version=${NATS_VERSION:-2.15.4}
 home=$cache/nats-$version
 need go
 [ -x "$home/nats-server" ] || GOBIN=$home go install "github.com/nats-io/nats-server/v2@v$version" >&2

@@ -2,7 +2,7 @@
 # RocketMQ's remoting client for Java with the same load, first against RocketMQ (rocketmq.sh), then against three replicas of LedgerMQ.
 # usage: rocketmq-clients.sh ROW…     rows: sync-N async-N batch-N consume; for LedgerMQ alone: gap-leader gap-broker
 . "$(dirname "$0")/common.sh"
-version=${ROCKETMQ_VERSION:-5.3.3}
+version=${ROCKETMQ_VERSION:-5.5.1}
 # Also installs the client and compiles the load.
 run_load "$rivals/rocketmq.sh" "$@"
 

@@ -8,9 +8,9 @@
 # Commands find the proxy (gRPC) at $ROCKETMQ_ENDPOINT, the name server at $NAMESRV_ADDR, and the processes in $ROCKETMQ_PIDS.
 # The topic `bench` has 8 queues. ROCKETMQ_FLUSH=ASYNC_FLUSH turns syncing off.
 #
-# Needs Linux, Java 17, Maven and iproute2. The first run installs RocketMQ from Maven Central into ~/.cache/ledgermq.
+# Needs Linux, Java 25, Maven 3.10 and iproute2. The first run installs RocketMQ from Maven Central into ~/.cache/ledgermq.
 set -euo pipefail
-version=${ROCKETMQ_VERSION:-5.3.3}
+version=${ROCKETMQ_VERSION:-5.5.1}
 jars=${XDG_CACHE_HOME:-$HOME/.cache}/ledgermq/rocketmq-server-$version
 
 install() {

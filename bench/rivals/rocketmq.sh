@@ -2,13 +2,13 @@
 # Apache RocketMQ with its remoting client: one broker without replicas, from rocketmq-server.sh. It syncs each write, unless SYNCED=no.
 # usage: rocketmq.sh ROW…     rows: sync-N async-N batch-N consume
 . "$(dirname "$0")/common.sh"
-export ROCKETMQ_VERSION=${ROCKETMQ_VERSION:-5.3.3}
+export ROCKETMQ_VERSION=${ROCKETMQ_VERSION:-5.5.1}
 jars=$cache/rocketmq-server-$ROCKETMQ_VERSION
 classes=$cache/rocketmq-load-$ROCKETMQ_VERSION
 need java javac mvn unshare ip
 # The server's script installs the jars, among which is the client.
 [ -e "$jars/complete" ] || TMPDIR=$data run_load "$rivals/rocketmq-server.sh" true
-is_current "$classes/RocketmqLoad.class" "$rivals/java" || javac -proc:none -cp "$jars/*" -d "$classes" "$rivals"/java/{Load,RocketmqLoad,RocketmqGap}.java
+is_current "$classes/RocketmqLoad.class" "$rivals/java" || javac --release 25 -cp "$jars/*" -d "$classes" "$rivals"/java/{Load,RocketmqLoad,RocketmqGap}.java
 
 select_rows '(sync|async|batch)-[0-9]+|consume' "$@"
 [ ${#rows[@]} -gt 0 ] || exit 0

@@ -26,7 +26,7 @@ final class KafkaLoad extends Load {
     this.address = address;
   }
 
-  public static void main(String[] arguments) {
+  static void main(String[] arguments) {
     new KafkaLoad(arguments[0]).runAndExit(arguments[1], List.of(arguments).subList(2, arguments.length));
   }
 
@@ -44,12 +44,12 @@ final class KafkaLoad extends Load {
       @Override
       public void send(int messages, Consumer<Throwable> done) {
         if (messages == 1) {
-          producer.send(new ProducerRecord<>(topic, BODY), (stored, error) -> done.accept(error));
+          producer.send(new ProducerRecord<>(topic, BODY), (_, error) -> done.accept(error));
           return;
         }
         AtomicInteger left = new AtomicInteger(messages);
         AtomicReference<Throwable> failure = new AtomicReference<>();
-        Callback callback = (stored, error) -> {
+        Callback callback = (_, error) -> {
           failure.compareAndSet(null, error);
           if (left.decrementAndGet() == 0) done.accept(failure.get());
         };

@@ -12,7 +12,7 @@ import org.apache.rocketmq.remoting.exception.RemotingException;
 final class RocketmqGap {
   private static final int PAUSE_MS = 2;
 
-  public static void main(String[] arguments) throws Exception {
+  static void main(String[] arguments) throws Exception {
     DefaultMQProducer producer = new DefaultMQProducer("gap");
     producer.start();
     while (!System.out.checkError()) {
@@ -20,7 +20,7 @@ final class RocketmqGap {
         SendResult result = producer.send(new Message(arguments[0], new byte[1024]));
         // The id begins with the broker's IPv4 address and port.
         System.out.println(System.currentTimeMillis() + " " + Integer.parseInt(result.getOffsetMsgId().substring(8, 16), 16));
-      } catch (MQClientException | MQBrokerException | RemotingException error) {
+      } catch (MQClientException | MQBrokerException | RemotingException _) {
         // A failure is part of the gap.
       }
       Thread.sleep(PAUSE_MS);

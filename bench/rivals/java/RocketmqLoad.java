@@ -18,7 +18,7 @@ import org.apache.rocketmq.common.message.Message;
 final class RocketmqLoad extends Load {
   private static final int DELIVERY_MESSAGES = 256;
 
-  public static void main(String[] arguments) {
+  static void main(String[] arguments) {
     new RocketmqLoad().runAndExit(arguments[0], List.of(arguments).subList(1, arguments.length));
   }
 
@@ -66,7 +66,7 @@ final class RocketmqLoad extends Load {
     consumer.setPullBatchSize(DELIVERY_MESSAGES);
     consumer.setConsumeMessageBatchMaxSize(DELIVERY_MESSAGES);
     consumer.subscribe(topic, "*");
-    consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
+    consumer.registerMessageListener((MessageListenerConcurrently) (messages, _) -> {
       if (!received.test(messages.size())) drained.countDown();
       return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
     });
