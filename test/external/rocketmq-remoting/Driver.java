@@ -53,7 +53,7 @@ public class Driver {
   static final Map<String, TransactionMQProducer> producers = new ConcurrentHashMap<>();
   static final Map<String, Runnable> stops = new ConcurrentHashMap<>();
 
-  public static void main(String[] arguments) throws Exception {
+  static void main() throws Exception {
     System.setProperty("user.home", System.getenv("HOME"));
     System.setOut(System.err);
     BufferedReader input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
@@ -146,7 +146,7 @@ public class Driver {
     Message message = messageOf(outgoing);
     switch (how) {
       case "sync" -> result.complete(producer.send(message));
-      case "selector" -> result.complete(producer.send(message, (queues, sent, key) -> queues.get((int) key % queues.size()), outgoing.selector));
+      case "selector" -> result.complete(producer.send(message, (queues, _, key) -> queues.get((int) key % queues.size()), outgoing.selector));
       case "transaction" -> result.complete(producer.sendMessageInTransaction(message, null));
       case "oneway" -> {
         producer.sendOneway(message);
@@ -195,12 +195,12 @@ public class Driver {
     if (command.kind.equals("broadcasting")) consumer.setMessageModel(Enum.valueOf(consumer.getMessageModel().getDeclaringClass(), "BROADCASTING"));
     consumer.subscribe(command.topic, selectorOf(command));
     if (command.kind.equals("orderly"))
-      consumer.registerMessageListener((MessageListenerOrderly) (messages, context) ->
-          handle(command, messages.get(0)) ? ConsumeOrderlyStatus.SUCCESS : ConsumeOrderlyStatus.SUSPEND_CURRENT_QUEUE_A_MOMENT);
+      consumer.registerMessageListener((MessageListenerOrderly) (messages, _) ->
+          handle(command, messages.getFirst()) ? ConsumeOrderlyStatus.SUCCESS : ConsumeOrderlyStatus.SUSPEND_CURRENT_QUEUE_A_MOMENT);
     else
       consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
         context.setDelayLevelWhenNextConsume(1);
-        return handle(command, messages.get(0)) ? ConsumeConcurrentlyStatus.CONSUME_SUCCESS : ConsumeConcurrentlyStatus.RECONSUME_LATER;
+        return handle(command, messages.getFirst()) ? ConsumeConcurrentlyStatus.CONSUME_SUCCESS : ConsumeConcurrentlyStatus.RECONSUME_LATER;
       });
     consumer.start();
     return consumer::shutdown;
@@ -229,7 +229,7 @@ public class Driver {
     received.put("startMs", System.currentTimeMillis());
     try {
       Thread.sleep(command.handleMs);
-    } catch (InterruptedException interrupted) {
+    } catch (InterruptedException _) {
       return false;
     }
     received.put("endMs", System.currentTimeMillis());

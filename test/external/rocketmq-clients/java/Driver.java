@@ -59,7 +59,7 @@ public class Driver {
         String client, endpoints, topic, handle, kind, group, filter;
     }
 
-    public static void main(String[] args) throws Exception {
+    static void main() throws Exception {
         // The client writes its log there.
         System.setProperty("user.home", System.getenv("HOME"));
         ExecutorService workers = Executors.newCachedThreadPool();
@@ -121,12 +121,12 @@ public class Driver {
 
     static List<Object> send(Command command) throws Exception {
         Producer producer = (Producer) CLIENTS.get(command.client);
-        ExecutorService senders = Executors.newFixedThreadPool(command.concurrency);
         List<Callable<Object>> sends = new ArrayList<>();
         for (Outgoing outgoing : command.messages) sends.add(() -> sendOne(producer, outgoing));
         List<Object> sent = new ArrayList<>();
-        for (Future<Object> each : senders.invokeAll(sends)) sent.add(each.get());
-        senders.shutdown();
+        try (ExecutorService senders = Executors.newFixedThreadPool(command.concurrency)) {
+            for (Future<Object> each : senders.invokeAll(sends)) sent.add(each.get());
+        }
         return sent;
     }
 

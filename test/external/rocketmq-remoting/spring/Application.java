@@ -100,7 +100,7 @@ public class Application {
     }
   }
 
-  public static void main(String[] arguments) throws Exception {
+  static void main(String[] arguments) throws Exception {
     System.setProperty("user.home", System.getenv("HOME"));
     System.setOut(System.err);
     // Classes that are compiled at the start have a loader of their own.
