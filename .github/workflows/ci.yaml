@@ -50,9 +50,19 @@ jobs:
       - run: git config --global --add safe.directory '*'
       - uses: mamba-org/setup-micromamba@v3
         with: { init-shell: none }
+      # Debian's Python and GCC are too old. The sysroot must not be newer than the container's glibc.
+      - run: |
+          micromamba create -y -q -p /opt/languages -c conda-forge "python=$(cat .python-version)" gcc=16 sysroot_linux-64=2.34
+          echo /opt/languages/bin >>"$GITHUB_PATH"
       - uses: actions/setup-go@v6
         if: startsWith(matrix.suite, 'rocketmq')
-        with: { go-version: stable, cache-dependency-path: test/external/*/go/go.sum }
+        with: { go-version: '1.27', cache-dependency-path: test/external/*/go/go.sum }
+      - uses: actions/setup-java@v5
+        if: startsWith(matrix.suite, 'rocketmq')
+        with: { distribution: temurin, java-version: 25 }
+      - uses: stCarolas/setup-maven@v5
+        if: startsWith(matrix.suite, 'rocketmq')
+        with: { maven-version: 3.10.3 }
       - run: .ci/run ${{ matrix.suite }}
 
   kubernetes:
@@ -63,7 +73,7 @@ jobs:
       - uses: actions/setup-node@v5
         with: { node-version: 26, cache: npm }
       - uses: azure/setup-helm@v5
-        with: { version: v4.0.0 }
+        with: { version: v4.2.0 }
       - uses: helm/kind-action@v1
         with: { install_only: true }
       - run: test/external/k8s/kind.sh

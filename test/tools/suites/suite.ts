@@ -16,7 +16,7 @@ export interface Suite {
   readonly testCommand?: Command;
   /** They run after the tests. */
   readonly checks?: readonly Check[];
-  /** The Debian packages that it needs. */
+  /** The Debian packages that it needs. No compiler or interpreter is among them: Debian's are too old. */
   readonly packages?: readonly string[];
   /** Installs what Debian does not have. */
   readonly install?: Command;

@@ -8,10 +8,8 @@ const integration = (...paths: string[]): string[] => paths.map((path) => `test/
 const external = (...paths: string[]): string[] => paths.map((path) => `test/external/${path}`);
 const e2e = (...names: string[]): string[] => names.map((name) => `test/integration/e2e/${name}.test.ts`);
 
-/** Hosts and faults of the chaos harness are made of these, and its tests call ps. */
-const CHAOS_PACKAGES = ['iproute2', 'nftables', 'libfaketime', 'gcc', 'libc6-dev', 'procps'];
-/** The tests install RocketMQ's clients with these, and with the machine's Go. */
-const CLIENT_PACKAGES = ['openjdk-17-jdk-headless', 'maven', 'python3-venv'];
+/** Hosts and faults of the chaos harness are made of these and the machine's GCC, and its tests call ps. */
+const CHAOS_PACKAGES = ['iproute2', 'nftables', 'libfaketime', 'libc6-dev', 'procps'];
 
 /** What every change must pass, in about 30 minutes on two cores. No test here may depend on free cores. */
 export const GATE = {
@@ -61,7 +59,7 @@ export const GATE = {
     checks: [script('demo', '--json')],
     packages: ['chromium'],
   },
-  application: { tests: external('application'), packages: ['nginx-light', 'python3'] },
+  application: { tests: external('application'), packages: ['nginx-light'] },
 } satisfies Record<string, Suite>;
 
 /** `npm run affected` chooses among these. */
@@ -98,14 +96,10 @@ export const OTHERS = {
   backup: { tests: [...external('backup'), ...integration('reader')], install: ['test/external/backup/tools.sh'] },
   volumes: { tests: external('volumes') },
   prometheus: { tests: external('prometheus', 'browser/health.test.ts'), packages: ['prometheus', 'chromium'] },
-  ingress: { tests: external('ingress'), packages: ['nginx-light', 'curl', 'python3'] },
+  ingress: { tests: external('ingress'), packages: ['nginx-light', 'curl'] },
   browser: { tests: external('browser'), packages: ['chromium', 'nginx-light'] },
-  'rocketmq-grpc': {
-    tests: external('rocketmq-clients'),
-    packages: [...CLIENT_PACKAGES, 'nginx-light'],
-    isSerial: true,
-  },
-  'rocketmq-remoting': { tests: external('rocketmq-remoting'), packages: CLIENT_PACKAGES, isSerial: true },
+  'rocketmq-grpc': { tests: external('rocketmq-clients'), packages: ['nginx-light'], isSerial: true },
+  'rocketmq-remoting': { tests: external('rocketmq-remoting'), isSerial: true },
   kubernetes: {
     tests: external('k8s/cluster'),
     testCommand: process.env['LEDGERMQ_TEST_KUBECONFIG']
