@@ -46,10 +46,10 @@ export interface Client {
   /** Its driver uses TLS. */
   readonly isEncrypted?: boolean;
   /**
-   * What it cannot do: recall messages, take several addresses, answer checks of transactions soon after a restart of
-   * its broker, or tell a handler the attempt of an ordered message, which the client repeats by itself.
+   * What it cannot do: take several addresses, answer checks of transactions soon after a restart of its broker, or
+   * tell a handler the attempt of an ordered message, which the client repeats by itself.
    */
-  readonly without?: readonly ('recall' | 'addresses' | 'checks after restart' | 'fifo attempts')[];
+  readonly without?: readonly ('addresses' | 'checks after restart' | 'fifo attempts')[];
 }
 
 /**
@@ -262,7 +262,7 @@ export function describeClient({ driver: command, example, isEncrypted, without 
         expect(bodies(received).filter((body) => !tooLate.includes(body))).toEqual(['kept']);
         await expect(recall('recall', kept)).rejects.toThrow('already');
       };
-      if (!without.includes('recall')) test('a recalled message does not arrive', recalls);
+      test('a recalled message does not arrive', recalls);
 
       test('tags filter', async () => {
         const received = await consume('tags', { filter: 'a || b' });
@@ -348,8 +348,7 @@ export function describeClient({ driver: command, example, isEncrypted, without 
     // A send that is repeated after the kill of its broker may be stored twice, and a recall removes only one of the
     // copies.
     const usesLeader = (broker: number): boolean => broker === LEADER || isProxy(broker);
-    const canRecall = (broker: number): boolean => !usesLeader(broker) && !without.includes('recall');
-    const loads = await Promise.all(BROKERS.map((broker) => MixedLoad.start(through(broker), canRecall(broker))));
+    const loads = await Promise.all(BROKERS.map((broker) => MixedLoad.start(through(broker), !usesLeader(broker))));
     const running = loads.map((load) => load.run(() => isOver));
     const clients = BROKERS.map(async (broker) => {
       const { trySend, consume } = through(broker);

@@ -33,11 +33,11 @@ type outgoing struct {
 
 // The fields of all commands.
 type command struct {
-	ID, Concurrency, Failures                         int
-	SQL                                               bool
-	Topics                                            []string
-	Messages                                          []outgoing
-	Do, Client, Endpoints, Topic, Kind, Group, Filter string
+	ID, Concurrency, Failures                                 int
+	SQL                                                       bool
+	Topics                                                    []string
+	Messages                                                  []outgoing
+	Do, Client, Endpoints, Topic, Handle, Kind, Group, Filter string
 }
 
 type line map[string]any
@@ -113,7 +113,7 @@ func sendOne(producer rocketmq.Producer, given outgoing) line {
 	if err != nil {
 		return line{"error": err.Error()}
 	}
-	return line{"messageId": receipts[0].MessageID}
+	return line{"messageId": receipts[0].MessageID, "recallHandle": receipts[0].RecallHandle}
 }
 
 func send(c command) []line {
@@ -122,13 +122,11 @@ func send(c command) []line {
 	numbers := make(chan int)
 	var senders sync.WaitGroup
 	for range c.Concurrency {
-		senders.Add(1)
-		go func() {
-			defer senders.Done()
+		senders.Go(func() {
 			for at := range numbers {
 				sent[at] = sendOne(found.(rocketmq.Producer), c.Messages[at])
 			}
-		}()
+		})
 	}
 	for at := range c.Messages {
 		numbers <- at
@@ -247,6 +245,9 @@ func obey(c command) {
 		err = produce(c)
 	case "send":
 		answer["sent"] = send(c)
+	case "recall":
+		found, _ := clients.Load(c.Client)
+		_, err = found.(rocketmq.Producer).Recall(context.Background(), c.Topic, c.Handle)
 	case "consume":
 		err = consume(c)
 	case "stop":

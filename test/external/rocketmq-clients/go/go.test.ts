@@ -9,5 +9,5 @@ describeClient({
   // Go keeps what it has compiled in the home directory.
   example: { fence: 'go', file: 'example.go', beside, run: ['env', `HOME=${homedir()}`, 'go', 'run'] },
   isEncrypted: true,
-  without: ['recall', 'checks after restart'],
+  without: ['checks after restart'],
 });
