@@ -22,9 +22,6 @@ install() {
   cat >"$jars/pom.xml" <<END
 <project>
   <modelVersion>4.0.0</modelVersion><groupId>ledgermq</groupId><artifactId>rocketmq-server</artifactId><version>0</version>
-  <dependencyManagement><dependencies><dependency>
-    <groupId>org.apache.rocketmq</groupId><artifactId>rocketmq-all</artifactId><version>$version</version><type>pom</type><scope>import</scope>
-  </dependency></dependencies></dependencyManagement>
   <dependencies>$dependencies</dependencies>
 </project>
 END
