@@ -21,8 +21,8 @@ const REFERENCES_PER_ENTRY = 1_024;
  * due at once.
  */
 const REFERENCES_WITHOUT_TURN = 16;
-/** Time until the next look while the wheel has earlier timers to deliver. */
-const WHEEL_WAIT_MS = 5;
+/** Time until the next look while the wheel has earlier timers to deliver, or a hold is about to end. */
+const LOOK_MS = 5;
 
 /** What the leader has found out about the holds of topics, when it had applied the entry `asOf`. */
 interface Held {
@@ -41,7 +41,7 @@ export class LevelDelivery implements ProposalSource {
   #units: UnitBatch | null = null;
   /** End of the last proposed range, while entries are in flight. */
   #proposedTo = 0;
-  /** Due time of the first message while it waits for the wheel, which saves reading it at each look; else −1. */
+  /** The time that the wheel must pass before the first message, which saves reading that at each look; else −1. */
   #behindWheelMs = -1;
   /** Log time at which the first waiting message that is not proposed yet is due; −1 if there is none. */
   nextDueMs = -1;
@@ -72,7 +72,7 @@ export class LevelDelivery implements ProposalSource {
       this.nextDueMs = -1;
       return false;
     }
-    if (this.#behindWheelMs >= this.#wheel.passedUntilMs()) return this.#awaitWheel();
+    if (this.#behindWheelMs >= this.#wheel.passedUntilMs()) return this.#lookAgain();
     this.#behindWheelMs = -1;
 
     this.#units ??= new UnitBatch(REFERENCES_PER_ENTRY);
@@ -95,11 +95,10 @@ export class LevelDelivery implements ProposalSource {
     if (isLarge && (typeof found !== 'number' || ready !== references)) await this.#context.scheduler.pause('request');
     if (!this.#continuesAt(from)) return true;
 
-    const count = this.#countBehindWheel(read, ready);
-    if (count === 0) {
-      this.#behindWheelMs = this.nextDueMs;
-      return this.#awaitWheel();
-    }
+    const behindWheel = this.#countBehindWheel(read, ready);
+    if (behindWheel === 0) this.#behindWheelMs = this.#wheelMustPassMs(this.nextDueMs);
+    const count = Math.min(behindWheel, this.#countBeforePause(ready, held));
+    if (count === 0) return this.#lookAgain();
 
     this.#propose(from, read, units.slice(0, count), ready.slice(0, count), held);
     return true;
@@ -107,8 +106,8 @@ export class LevelDelivery implements ProposalSource {
 
   restart(): void {}
 
-  #awaitWheel(): false {
-    this.loop.sleepUntil(this.#context.replica.logTimeMs() + WHEEL_WAIT_MS);
+  #lookAgain(): false {
+    this.loop.sleepUntil(this.#context.replica.logTimeMs() + LOOK_MS);
     return false;
   }
 
@@ -119,11 +118,30 @@ export class LevelDelivery implements ProposalSource {
    */
   #countBehindWheel({ logTimeMs }: UnitBatch, references: readonly DeliveryReference[]): number {
     const { keyMoves, timers } = this.#context.state;
-    const storedBeforeMs = this.#wheel.passedUntilMs() - timers.levels.waitMs(this.#level);
+    const passedMs = this.#wheel.passedUntilMs();
+    const waitMs = timers.levels.waitMs(this.#level);
     const first = references.findIndex(
       ({ attempts, topicId }, i) =>
-        (logTimeMs[i] as number) >= storedBeforeMs && attempts === 0 && keyMoves.formerLayouts(topicId).length > 0,
+        this.#wheelMustPassMs((logTimeMs[i] as number) + waitMs) >= passedMs &&
+        attempts === 0 &&
+        keyMoves.formerLayouts(topicId).length > 0,
     );
+    return first < 0 ? references.length : first;
+  }
+
+  /** An overdue message has got a timer for the ms after its arrival, which was before the end of its hold. */
+  #wheelMustPassMs(dueMs: number): number {
+    return Math.max(dueMs, this.#context.state.keyMoves.lastSettle.logTimeMs + 1);
+  }
+
+  /** The number of leading references without a held one whose hold is about to end. */
+  #countBeforePause(references: readonly DeliveryReference[], held: Held | null): number {
+    if (held === null) return references.length;
+
+    const { replica, state } = this.#context;
+    const isPaused = (topicId: number): boolean =>
+      (state.keyMoves.holds.get(topicId)?.pausedUntilMs ?? 0) > replica.logTimeMs();
+    const first = references.findIndex(({ topicId }, i) => held.postponed[i] !== undefined && isPaused(topicId));
     return first < 0 ? references.length : first;
   }
 

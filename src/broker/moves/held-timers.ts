@@ -1,3 +1,9 @@
+/**
+ * A hold postpones two kinds of delayed messages.
+ * - One whose ordering key has another queue. In its old queue, it would run beside the later ones of its key.
+ * - A *successor*: it has a delay level, and waits in the new queue of its key. It would overtake the earlier ones of its
+ *   level. When those have arrived from all broker groups, a last walk releases the successors.
+ */
 import { LedgerError } from '../../protocol/errors.ts';
 import type { BrokerContext } from '../context.ts';
 import { BUCKET_MS } from '../delay/state/timer-wheel.ts';
@@ -20,9 +26,12 @@ const LONGEST_LOOK_MS = BUCKET_MS;
 const hasMoved = (batch: WaitingBatch, queues: KeyQueues, i: number): boolean =>
   'orderingKeyHash' in (batch.keyMove(queues, i)?.key ?? {});
 
-/** Whether the hold keeps a batch back. In its old queue, a message would run beside the later ones of its key. */
-export function isHeld(batch: WaitingBatch, queues: KeyQueues): boolean {
-  return batch.indexes().some((i) => hasMoved(batch, queues, i)) && batch.open() !== null;
+const mustWait = (batch: WaitingBatch, queues: KeyQueues, i: number): boolean =>
+  hasMoved(batch, queues, i) || batch.isSuccessor(queues, i);
+
+/** Whether the hold keeps a batch back. */
+export function isHeld(batch: WaitingBatch, queues: KeyQueues, waits = mustWait): boolean {
+  return batch.indexes().some((i) => waits(batch, queues, i)) && batch.open() !== null;
 }
 
 /**
@@ -32,13 +41,13 @@ export function isHeld(batch: WaitingBatch, queues: KeyQueues): boolean {
 export function checkMayRunEarly(state: BrokerStateMachine, topic: TopicState, batch: WaitingBatch): void {
   if (state.seals.sealing.has(topic.id)) throw new LedgerError('BUSY', `the queues of ${topic.name} are changing`);
 
-  if (state.keyMoves.holds.has(topic.id) && isHeld(batch, new KeyQueues(state, topic))) {
+  if (state.keyMoves.holds.has(topic.id) && isHeld(batch, new KeyQueues(state, topic), hasMoved)) {
     throw new LedgerError('BUSY', `the job has not followed its key yet; ${resumeText(state, topic)}`);
   }
 }
 
 /**
- * The messages of a held batch that need not move are delivered, or later ones of their keys would overtake them.
+ * The messages of a held batch that need not wait are delivered, or later ones of their keys would overtake them.
  * @returns for each due timer, how it waits for its parcel; undefined: it can be delivered
  * @throws as WaitingReferences.entriesOf()
  */
@@ -61,7 +70,7 @@ export async function heldPostponements(
       const overdueMs = Math.floor(replica.logTimeMs() - batch.askedDueMs);
       postponements[at] = {
         waitMs: Math.min(Math.max(FIRST_LOOK_MS, overdueMs), LONGEST_LOOK_MS),
-        except: batch.indexes().filter((i) => !hasMoved(batch, queues, i)),
+        except: batch.indexes().filter((i) => !mustWait(batch, queues, i)),
       };
     }
   }

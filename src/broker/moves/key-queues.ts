@@ -28,6 +28,7 @@ export class KeyQueues {
   readonly #hasPriorities: boolean;
   readonly #present: readonly MessageQueue[];
   readonly #former: readonly (readonly MessageQueue[])[];
+  readonly #unsettled: readonly (readonly MessageQueue[])[];
 
   constructor({ brokerName, keyMoves }: BrokerStateMachine, topic: TopicState) {
     const queuesIn = (placement: Layout): MessageQueue[] =>
@@ -37,6 +38,7 @@ export class KeyQueues {
     this.#hasPriorities = topic.priorities > 0;
     this.#present = queuesIn(topic.placement);
     this.#former = keyMoves.formerLayouts(topic.id).map(queuesIn);
+    this.#unsettled = keyMoves.unsettledLayouts(topic.id).map(queuesIn);
   }
 
   /**
@@ -54,6 +56,13 @@ export class KeyQueues {
    */
   wasHere(key: PlacingKey, queueId: number): boolean {
     return this.#former.some((queues) => this.#isHere(this.#queueIn(queues, key, queueId), queueId));
+  }
+
+  /** Whether a change under the topic's hold has brought the key to this queue. */
+  hasCome(key: PlacingKey, queueId: number): boolean {
+    const isHereIn = (queues: readonly MessageQueue[]): boolean =>
+      this.#isHere(this.#queueIn(queues, key, queueId), queueId);
+    return isHereIn(this.#present) && !this.#unsettled.every(isHereIn);
   }
 
   #isHere(queue: MessageQueue | undefined, queueId: number): boolean {

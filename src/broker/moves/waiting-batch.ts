@@ -2,8 +2,8 @@ import { readU53 } from '../../base/bytes.ts';
 import type { MessageQueue } from '../../client/message-queue.ts';
 import { ENTRY_HEADER_BYTES, Entry } from '../../log/layout.ts';
 import { LedgerError } from '../../protocol/errors.ts';
-import { halfDelayOf } from '../../protocol/half-delay.ts';
-import { batchDelay, batchFlags } from '../../protocol/record-batch.ts';
+import { type Deferral, halfDelayOf } from '../../protocol/half-delay.ts';
+import { BatchFlag, batchDelay, batchFlags } from '../../protocol/record-batch.ts';
 import { BatchReader } from '../../protocol/record-batch-reader.ts';
 import type { BrokerContext } from '../context.ts';
 import { DELAY_FLAGS, type Timers } from '../delay/state/timers.ts';
@@ -11,7 +11,7 @@ import type { WaitingReferences } from '../delay/waiting-references.ts';
 import { MAX_CANCELLABLE_MESSAGES } from '../limits.ts';
 import { type DeliveryReference, WHOLE_BATCH } from '../references/state/delivery.ts';
 import { type KeyQueues, type PlacingKey, placingKeyOf } from './key-queues.ts';
-import { isMovedJob } from './state/moved-batch.ts';
+import { isMovedJob, isMovedSuccessor } from './state/moved-batch.ts';
 
 /** A larger batch is read by itself. */
 const READ_BYTES = 512 * 1024;
@@ -41,8 +41,26 @@ export class WaitingBatch {
 
   /** The due time that its sender asked for. That of a postponed timer is later. */
   get askedDueMs(): number {
-    const own = { flag: batchFlags(this.bytes, 0) & DELAY_FLAGS, delay: batchDelay(this.bytes, 0) };
-    return this.#timers.dueMsOf(halfDelayOf(this.bytes) ?? own, this.#storedMs);
+    return this.#timers.dueMsOf(this.#deferral, this.#storedMs);
+  }
+
+  /** Whether its messages must not overtake earlier ones of their delay level. */
+  get keepsLevelOrder(): boolean {
+    return this.#deferral.flag === BatchFlag.delayLevel || isMovedSuccessor(this.bytes);
+  }
+
+  get #deferral(): Deferral {
+    const { bytes } = this;
+    return halfDelayOf(bytes) ?? { flag: batchFlags(bytes, 0) & DELAY_FLAGS, delay: batchDelay(bytes, 0) };
+  }
+
+  /** Whether message `i` is in the queue of its key, and earlier ones of its level may still be on their way there. */
+  isSuccessor(queues: KeyQueues, i: number): boolean {
+    const key = this.keepsLevelOrder ? placingKeyOf(this.bytes, i) : undefined;
+    if (key === undefined || !('orderingKeyHash' in key)) return false;
+
+    const { queueId } = this.reference;
+    return isMovedSuccessor(this.bytes) ? queues.otherQueue(key, queueId) === undefined : queues.hasCome(key, queueId);
   }
 
   /** @returns undefined unless the key of message `i` has placed it here, and has another queue now */

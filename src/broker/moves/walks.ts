@@ -73,7 +73,8 @@ interface PausedWalk extends Deadline {
   readonly walk: Walk;
 }
 
-const subjectOf = (topicId: number, { to, purpose }: PackRequest): string => `${topicId} ${to} ${purpose}`;
+const subjectOf = (topicId: number, { to, purpose, releases }: PackRequest): string =>
+  `${topicId} ${to} ${purpose} ${releases}`;
 
 /** Keeps the walks between their requests. */
 export class Walks {

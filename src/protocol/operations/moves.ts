@@ -3,7 +3,7 @@
  * (docs/internals/decisions/0045). All are safe to repeat.
  */
 import { onTopic } from '../access/actions.ts';
-import { bool, list, map, oneOf, optional, textUpTo, u16, u32, u53, type Value } from '../schema.ts';
+import { bool, list, map, oneOf, optional, text, textUpTo, u16, u32, u53, type Value } from '../schema.ts';
 import { empty } from './connection.ts';
 import { name, operation } from './operation.ts';
 
@@ -24,6 +24,8 @@ export const moveStatus = operation(240, {
     hasParcel: bool,
     /** It would take a parcel whose jobs are due in more than 40 days. */
     takesLongDelays: optional(bool),
+    /** From feature level 14 on. It is equal in broker groups that give each key the same queue. */
+    keyLayout: optional(text),
     /** From feature level 14 on, while the topic has a hold here or is closed. */
     delayed: optional(
       map({
@@ -54,8 +56,8 @@ export const moveArm = operation(246, {
 });
 
 /**
- * Ends a hold after a walk over all timers. It has no effect if the hold was renewed since `moveStatus` named it, or if
- * schedules must still move.
+ * Ends a hold after a walk over all timers. It has no effect if the hold was renewed since `moveStatus` named it, if
+ * schedules must still move, or if messages wait for a release.
  */
 export const moveSettle = operation(247, {
   needs: { topic: 'Update' },
@@ -105,6 +107,11 @@ const packRequest = map({
    * group. Missing: all, because the job queue has moved.
    */
   purpose: optional(oneOf('keys', 'removal')),
+  /**
+   * With `keys`, and to the broker group itself: all groups have walked under this hold. So the parcels also take the
+   * messages that wait for earlier ones of their delay level.
+   */
+  releases: optional(u53),
 });
 export type PackRequest = Value<typeof packRequest>;
 

@@ -41,6 +41,9 @@ export const KEY_MOVE_COMMANDS = {
   keyMoveArm: command(248, LevelOf.keyMoves, { topicId: number, version: number }),
   /** Starts a hold, or renews it: a parcel has brought a message whose key has moved on. */
   keyMoveHold: command(249, LevelOf.keyMoves, { topicId: number }),
-  /** Ends the hold, unless it was renewed after the entry `index`. */
-  keyMoveSettle: command(234, LevelOf.keyMoves, { topicId: number, index: number }),
+  /**
+   * Ends the hold, unless it was renewed after the entry `index`, a timer of the topic was postponed after the entry
+   * `asOf`, or the topic has a parcel.
+   */
+  keyMoveSettle: command(234, LevelOf.keyMoves, { topicId: number, index: number, asOf: number }),
 };

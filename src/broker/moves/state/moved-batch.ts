@@ -14,15 +14,20 @@ const FLAGS = BatchFlag.noSequence | BatchFlag.deliverAt;
  * another.
  */
 const MOVED_EPOCH = 0xffff_ffff;
+/** From feature level 14. */
+const SUCCESSOR_EPOCH = 0xffff_fffe;
 
 /** The `topicId` of a reference that places nothing, and says that its message has left the broker group. */
 export const LEFT_TOPIC_ID = 0xffff_ffff;
 
-/** Changes a batch of one message into the form in which it moves. Its id, properties and body stay. */
-export function markAsMoved(batch: Uint8Array, dueMs: number): void {
+/**
+ * Changes a batch of one message into the form in which it moves. Its id, properties and body stay.
+ * @param isSuccessor it waits under the hold of its addressee (`../held-timers.ts`)
+ */
+export function markAsMoved(batch: Uint8Array, dueMs: number, isSuccessor = false): void {
   writeU16(batch, Batch.flags, FLAGS);
   writeU53(batch, Batch.producerId, 0);
-  writeU32(batch, Batch.producerEpoch, MOVED_EPOCH);
+  writeU32(batch, Batch.producerEpoch, isSuccessor ? SUCCESSOR_EPOCH : MOVED_EPOCH);
   writeU53(batch, Batch.firstSequence, 0);
   writeU32(batch, Batch.delayLow, dueMs % 2 ** 32);
   writeU32(batch, Batch.delayHigh, Math.floor(dueMs / 2 ** 32));
@@ -30,4 +35,7 @@ export function markAsMoved(batch: Uint8Array, dueMs: number): void {
 }
 
 export const isMovedJob = (batch: Uint8Array): boolean =>
-  batchFlags(batch, 0) === FLAGS && batchProducerEpoch(batch, 0) === MOVED_EPOCH && batchCount(batch, 0) === 1;
+  batchFlags(batch, 0) === FLAGS && batchProducerEpoch(batch, 0) >= SUCCESSOR_EPOCH && batchCount(batch, 0) === 1;
+
+export const isMovedSuccessor = (batch: Uint8Array): boolean =>
+  isMovedJob(batch) && batchProducerEpoch(batch, 0) === SUCCESSOR_EPOCH;

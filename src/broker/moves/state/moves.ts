@@ -22,6 +22,7 @@ import {
 } from '../../state/state-table.ts';
 import type { TopicState, Topics } from '../../topics/state/topics.ts';
 import type { MOVE_COMMANDS } from './commands.ts';
+import type { KeyMoves } from './key-moves.ts';
 
 type ParcelJob = readonly [msgId: string, queueId: number, batch: Uint8Array];
 
@@ -45,6 +46,7 @@ interface Tables {
   readonly topics: Topics;
   readonly timers: Timers;
   readonly jobKeys: JobKeys;
+  readonly keyMoves: Pick<KeyMoves, 'holds'>;
 }
 
 type Packed = readonly [
@@ -186,8 +188,12 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
     if (this.parcels.has(topicId)) return 'NOT_READY';
     if (this.parcels.size >= StateLimits.maxParcels) return 'TOO_MANY';
 
+    const { brokerName, featureLevel, keyMoves } = this.#tables;
+    const keepsOrder = featureLevel >= LevelOf.keyMoves;
+    // Another command has ended the hold, so later messages would overtake these.
+    if (keepsOrder && to === brokerName && !keyMoves.holds.has(topicId)) return null;
+
     // A job that is left out may still wait, with a later timer. The next ones of its key must not arrive before it.
-    const keepsOrder = this.#tables.featureLevel >= LevelOf.keyMoves;
     const stayingKeys = new Set<string>();
     const taken = jobs.flatMap(([level, dueMs, timerPosition, batch], i): ParcelJob[] => {
       const reference = placed.references[i] as DeliveryReference;

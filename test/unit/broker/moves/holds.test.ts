@@ -5,11 +5,13 @@ import { WaitingReferences } from '../../../../src/broker/delay/waiting-referenc
 import { StateLimits } from '../../../../src/broker/limits.ts';
 import { PendingCommands } from '../../../../src/broker/proposals/pending-commands.ts';
 import { LevelOf } from '../../../../src/broker/settings/state/feature-level.ts';
+import { encodeCommand } from '../../../../src/broker/state/commands.ts';
 import type { QueueState } from '../../../../src/broker/topics/state/topics.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { Property } from '../../../../src/protocol/properties.ts';
 import { BatchFlag } from '../../../../src/protocol/record-batch.ts';
 import { tagHash } from '../../../../src/protocol/tag-hash.ts';
+import { EntryType } from '../../../../src/replica/types.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
 import { newTopic } from '../../../tools/support/topic-requests.ts';
 import { SecuredBroker } from '../access/secured.ts';
@@ -42,8 +44,18 @@ class Group extends SmallDisks {
 
   /** The command's part. */
   async follow(): Promise<void> {
-    const { delayed } = await this.ask(Op.moveStatus, { topic: 'q' });
-    const id = this.broker.request(this.session, Op.moveJobsOut, { topic: 'q', stored: 0, pack: PACK });
+    await this.release();
+    await this.ask(Op.moveSettle, { topic: 'q', hold: this.hold });
+  }
+
+  get hold(): number {
+    return [...this.state.keyMoves.holds.values()][0]?.index ?? 0;
+  }
+
+  /** There is no other broker group to wait for. */
+  async release(): Promise<void> {
+    const pack = { ...PACK, releases: this.hold };
+    const id = this.broker.request(this.session, Op.moveJobsOut, { topic: 'q', stored: 0, pack });
     await this.settle();
 
     const { number = 0, jobs = [] } = (await this.ask(Op.moveJobsOut, { topic: 'q', stored: 0 })).parcel ?? {};
@@ -51,7 +63,6 @@ class Group extends SmallDisks {
     if (jobs.length > 0) this.broker.request(this.session, Op.moveJobsIn, parcel, this.session.raws.get(id));
     await this.settle();
     await this.ask(Op.moveJobsOut, { topic: 'q', stored: number });
-    await this.ask(Op.moveSettle, { topic: 'q', hold: delayed?.hold ?? 0 });
   }
 
   async pass(ms: number): Promise<void> {
@@ -213,6 +224,77 @@ describe('a level that waits for the wheel', () => {
     vi.restoreAllMocks();
     await group.pass(1_200);
     expect(group.sizes).toEqual([3, 0, 0, 0]);
+  });
+});
+
+describe('a successor', () => {
+  /** It was sent after a release that found nothing, and whose pause has ended. */
+  async function withSuccessor(): Promise<Group> {
+    const group = new Group();
+    await group.ask(Op.topicPut, recordOf(1, 2));
+    await group.grow();
+    await group.release();
+    await group.pass(2_000);
+    group.broker.sent(group.session, 'q', 2, makeBatch({ orderingKey: KEY, deferral: BY_LEVEL }));
+    return group;
+  }
+
+  test('that was postponed after the release keeps the hold, also through a snapshot', async () => {
+    const group = await withSuccessor();
+    await group.pass(1_100);
+    await group.ask(Op.moveSettle, { topic: 'q', hold: group.hold });
+    expect([group.sizes, group.state.keyMoves.holds.size]).toEqual([[0, 0, 0, 0], 1]);
+    group.expectSameElsewhere();
+
+    await group.follow();
+    await group.pass(100);
+    expect([group.sizes, group.state.keyMoves.holds.size]).toEqual([[0, 0, 1, 0], 0]);
+    group.expectSameElsewhere();
+  });
+
+  test('in the parcel of another command keeps the hold', async () => {
+    const group = await withSuccessor();
+    group.broker.request(group.session, Op.moveJobsOut, {
+      topic: 'q',
+      stored: 0,
+      pack: { ...PACK, releases: group.hold },
+    });
+    await group.settle();
+    await group.ask(Op.moveSettle, { topic: 'q', hold: group.hold });
+    expect([group.state.moves.parcels.size, group.state.keyMoves.holds.size]).toEqual([1, 1]);
+  });
+
+  /** The entry is not applied yet. */
+  function proposeSettle({ broker, hold: index, state }: Group): void {
+    const topicId = state.topics.named('q')?.id ?? 0;
+    const command = encodeCommand({ type: 'keyMoveSettle', topicId, index, asOf: state.appliedIndex });
+    broker.replica.propose(EntryType.command, 0, 0, 0, command);
+  }
+
+  test('is not postponed behind the entry that ends the hold', async () => {
+    const group = await withSuccessor();
+    await nextTurn();
+    group.broker.replica.passTime(1_000);
+    group.broker.ask(group.session, Op.topicPut, newTopic(group.broker, 'other'));
+
+    proposeSettle(group);
+    group.broker.clock.advance(1_000);
+    await nextTurn();
+    await group.pass(100);
+    expect([group.sizes, group.state.keyMoves.holds.size]).toEqual([[0, 0, 1, 0], 0]);
+  });
+
+  test('is not packed behind that entry', async () => {
+    const group = await withSuccessor();
+    proposeSettle(group);
+    group.broker.request(group.session, Op.moveJobsOut, {
+      topic: 'q',
+      stored: 0,
+      pack: { ...PACK, releases: group.hold },
+    });
+    await nextTurn();
+    await group.pass(1_100);
+    expect([group.sizes, group.state.moves.parcels.size]).toEqual([[0, 0, 1, 0], 0]);
   });
 });
 
