@@ -35,16 +35,20 @@ export class SealService implements Deadline, Lifecycle {
   }
 
   seal({ topic, topicId: incarnation, version, purpose }: RequestBody<'topicSeal'>): Answer<'topicSeal'> {
+    const seal = { type: 'topicSeal', name: topic, incarnation, version, purpose, isLenient: false } as const;
     return change({
       command: () => {
         // These will hardly end in time, and a seal in vain stops the topic's keyed sends for SEAL_MS.
         this.#refuseKeyed(this.#openIn(this.#idOf(topic)).filter(({ checks }) => checks > 0));
-        return { type: 'topicSeal', name: topic, incarnation, version, purpose, isLenient: false };
+        return seal;
       },
       logged: ['topic seal', { topic, version, purpose }],
       subject: { topic },
       cause: (code) => this.#causeOf(code, topic, version),
       response: async () => {
+        // Sends were accepted until the seal was applied. A second one changes nothing, and is applied after them.
+        if (!this.#context.replica.allApplied()) await this.#commands.commit(seal);
+
         const topicId = this.#idOf(topic);
         return { unversioned: [...this.#unversionedSenders(topicId), ...(await this.#awaitTransactions(topicId))] };
       },
