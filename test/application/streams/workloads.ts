@@ -21,6 +21,7 @@ import { waitingRetries } from './waiting-retries.ts';
 export const CUSTOMERS = Array.from({ length: 8 }, (_, at) => `customer-${at + 1}`);
 
 const REMINDER = 'reminder';
+const LEVEL_REMINDER = 'level-reminder';
 /** Longer than a change of the stream, so that reminders wait before it, and become due during and after it. */
 const MAX_REMINDER_MS = 25_000;
 
@@ -89,9 +90,11 @@ function events(application: Application, rewinds: readonly Rewind[], random: Pr
         // A broadcasting consumer has its offsets in its own memory.
         onlyUncommittedAreRepeated(copies, kind === 'broadcasting' ? [] : rewinds, batchWaitOf(kind));
 
-        const immediate = copies.filter(({ tag }) => tag !== REMINDER);
-        if (kind === 'ordered' || kind === 'loop') keysKeepTheirOrder(immediate);
-        if (kind === 'atomicBatches') keysKeepTheirOrder(immediate.map(withoutFailedRuns));
+        const immediate = copies.filter(({ tag }) => tag !== REMINDER && tag !== LEVEL_REMINDER);
+        for (const inOrder of [immediate, copies.filter(({ tag }) => tag === LEVEL_REMINDER)]) {
+          if (kind === 'ordered' || kind === 'loop') keysKeepTheirOrder(inOrder);
+          if (kind === 'atomicBatches') keysKeepTheirOrder(inOrder.map(withoutFailedRuns));
+        }
         if (kind === 'ordered' || kind === 'atomicBatches') fencingLosesNoWrite(copies);
       }
     },
@@ -102,15 +105,17 @@ function events(application: Application, rewinds: readonly Rewind[], random: Pr
 export function streamReminders(application: Application, random: Prng): Workload {
   const producer = application.web.producer();
   return {
-    promise: "a stream's reminder follows its key",
+    promise: "a stream's reminder follows its key, and those of one level keep their order",
     where: ORDERS,
     pauseMs: 2_000,
     async round() {
-      const delay = random.chance(0.3) ? { delayTimeLevel: 3 } : { delayMs: random.between(1, MAX_REMINDER_MS) };
-      await application.send(() => {
-        const { message } = prepare(application, random.pick(CUSTOMERS), false, REMINDER);
-        return producer.send({ ...message, ...delay });
-      });
+      const remind = (tag: string, delay: object): Promise<unknown> =>
+        application.send(() => {
+          const { message } = prepare(application, random.pick(CUSTOMERS), false, tag);
+          return producer.send({ ...message, ...delay });
+        });
+      await remind(LEVEL_REMINDER, { delayTimeLevel: 2 });
+      if (random.chance(0.7)) await remind(REMINDER, { delayMs: random.between(1, MAX_REMINDER_MS) });
     },
   };
 }
