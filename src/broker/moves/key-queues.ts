@@ -24,6 +24,8 @@ export function placingKeyOf(batch: Uint8Array, i: number): PlacingKey | undefin
 
 /** The queues that producers give the keys of a topic, now and before its changes. Use it for one step only. */
 export class KeyQueues {
+  /** When the topic's hold began, or was last renewed; 0 if it has none. */
+  readonly heldSinceMs: number;
   readonly #brokerName: string;
   readonly #hasPriorities: boolean;
   readonly #present: readonly MessageQueue[];
@@ -34,6 +36,7 @@ export class KeyQueues {
     const queuesIn = (placement: Layout): MessageQueue[] =>
       configuredQueues({ ...topic, placement, topic: topic.name, topicId: topic.incarnation });
 
+    this.heldSinceMs = keyMoves.holds.get(topic.id)?.sinceMs ?? 0;
     this.#brokerName = brokerName;
     this.#hasPriorities = topic.priorities > 0;
     this.#present = queuesIn(topic.placement);
@@ -63,6 +66,12 @@ export class KeyQueues {
     const isHereIn = (queues: readonly MessageQueue[]): boolean =>
       this.#isHere(this.#queueIn(queues, key, queueId), queueId);
     return isHereIn(this.#present) && !this.#unsettled.every(isHereIn);
+  }
+
+  /** Whether the key has left this queue under the topic's hold, and has come back. */
+  hasReturned(key: PlacingKey, queueId: number): boolean {
+    const hasBeenHere = this.#unsettled.some((queues) => this.#isHere(this.#queueIn(queues, key, queueId), queueId));
+    return hasBeenHere && this.hasCome(key, queueId);
   }
 
   #isHere(queue: MessageQueue | undefined, queueId: number): boolean {

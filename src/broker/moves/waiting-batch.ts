@@ -11,7 +11,7 @@ import type { WaitingReferences } from '../delay/waiting-references.ts';
 import { MAX_CANCELLABLE_MESSAGES } from '../limits.ts';
 import { type DeliveryReference, WHOLE_BATCH } from '../references/state/delivery.ts';
 import { type KeyQueues, type PlacingKey, placingKeyOf } from './key-queues.ts';
-import { isMovedJob, isMovedSuccessor } from './state/moved-batch.ts';
+import { hasMoveMark, isMovedJob } from './state/moved-batch.ts';
 
 /** A larger batch is read by itself. */
 const READ_BYTES = 512 * 1024;
@@ -46,7 +46,7 @@ export class WaitingBatch {
 
   /** Whether its messages must not overtake earlier ones of their delay level. */
   get keepsLevelOrder(): boolean {
-    return this.#deferral.flag === BatchFlag.delayLevel || isMovedSuccessor(this.bytes);
+    return isMovedJob(this.bytes) ? !hasMoveMark(this.bytes, 'plain') : this.#deferral.flag === BatchFlag.delayLevel;
   }
 
   get #deferral(): Deferral {
@@ -60,7 +60,11 @@ export class WaitingBatch {
     if (key === undefined || !('orderingKeyHash' in key)) return false;
 
     const { queueId } = this.reference;
-    return isMovedSuccessor(this.bytes) ? queues.otherQueue(key, queueId) === undefined : queues.hasCome(key, queueId);
+    if (hasMoveMark(this.bytes, 'successor')) return queues.otherQueue(key, queueId) === undefined;
+    if (!isMovedJob(this.bytes)) return queues.hasCome(key, queueId);
+
+    // Earlier messages may have been postponed here while the key was away. A job that the release has stored is free.
+    return this.#storedMs <= queues.heldSinceMs && queues.hasReturned(key, queueId);
   }
 
   /** @returns undefined unless the key of message `i` has placed it here, and has another queue now */

@@ -102,6 +102,8 @@ const packRequest = map({
   cursor: timerCursor,
   /** From the status of `to`. */
   takesLongDelays: optional(bool),
+  /** `to` has feature level 14. A replica of 0.7.0 would not take a job that is marked with its delay level. */
+  takesLevelMarks: optional(bool),
   /**
    * `keys`: the messages whose keys have moved to `to`. `removal`: all but those whose keys are in a third broker
    * group. Missing: all, because the job queue has moved.

@@ -1,6 +1,8 @@
 /** A reminder that is sent after a change does not overtake those of its key and level that are still on their way. */
 import { describe, expect, test } from 'vitest';
+import { hasMoveMark } from '../../../../src/broker/moves/state/moved-batch.ts';
 import type { GroupPort } from '../../../../src/client/admin/every-group.ts';
+import type { Carried } from '../../../../src/client/admin/topics/parcel-carrier.ts';
 import { TopicAdmin } from '../../../../src/client/admin/topics/topic-admin.ts';
 import { LedgerError } from '../../../../src/protocol/errors.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
@@ -89,6 +91,48 @@ test('a new home that has nothing to move holds its reminders while the old one 
     await expectInOrder(2);
   }));
 
+test('a move reports an obstacle that only the release in the new home meets', () =>
+  inLab(async (lab) => {
+    const { send, expectInOrder } = await remindersIn(lab);
+    await send(0);
+    const askLeader: GroupPort['askLeader'] = (brokerName, op, request, ...rest) =>
+      releases(op, request)
+        ? Promise.reject(new LedgerError('DISK_FULL'))
+        : lab.port.askLeader(brokerName, op, request, ...rest);
+    const done: Carried[] = [];
+    await new TopicAdmin({ ...lab.port, askLeader }).move('j', 'b', (each) => each.isDone && done.push(each));
+    expect(done).toMatchObject([
+      { from: 'a', delayedJobs: KEYS.length, obstacle: null },
+      { from: 'b', obstacle: { code: 'DISK_FULL' }, resume: 'ledgermq topic update j' },
+    ]);
+
+    await send(1);
+    await lab.topics.update('j', {});
+    await expectInOrder(2);
+  }));
+
+test('a broker group below feature level 14 gets no job with the mark of a delay level', () =>
+  inLab(
+    async (lab) => {
+      for (const name of ['a', 'b']) await lab.port.askLeader(name, Op.featureLevelRaise, { level: 14 }, 5_000);
+      const { send, expectInOrder } = await remindersIn(lab);
+      await send(0, [MOVING]);
+      for (const queues of [2, 3]) await expect(lab.mortal(packs).update('j', { queues })).rejects.toThrow();
+
+      const arePlain: boolean[] = [];
+      const askLeader: GroupPort['askLeader'] = (brokerName, op, request, timeoutMs, raw) => {
+        if (brokerName === 'c' && op === Op.moveJobsIn && raw !== undefined) arePlain.push(hasMoveMark(raw, 'plain'));
+        return lab.port.askLeader(brokerName, op, request, timeoutMs, raw);
+      };
+      await new TopicAdmin({ ...lab.port, askLeader }).move('j', 'c');
+      expect(arePlain).toEqual([true]);
+      await expectInOrder(1, [MOVING]);
+      await expectNoHold(lab);
+    },
+    1,
+    { featureLevelAutoRaise: 'off' },
+  ));
+
 test.each<[string, Change]>([
   ['moves the keys on', (topics) => topics.update('j', { queues: 2 }, ['c'])],
   ['brings the keys back', (topics) => topics.move('j', 'a')],
@@ -111,6 +155,25 @@ test.each<[string, Change]>([
   }),
 );
 
+test('reminders that have moved before keep their order if their key leaves and comes back', () =>
+  inLab(async (lab) => {
+    const { send, expectInOrder } = await remindersIn(lab);
+    await send(0, [MOVING]);
+    await lab.sleep(20_000);
+    await send(1, [MOVING]);
+    await grow(lab.topics);
+
+    // MOVING has queue 2 of five, and queue 1 of six. Between these changes, only the first reminder is postponed.
+    await expect(lab.mortal(packs).update('j', { queues: 5 })).rejects.toThrow();
+    await lab.sleep(27_000);
+    await expect(lab.mortal(packs).update('j', { queues: 6 })).rejects.toThrow();
+    await lab.sleep(5_000);
+
+    await lab.topics.update('j', {});
+    await expectInOrder(2, [MOVING]);
+    await expectNoHold(lab);
+  }));
+
 test('an interrupted change holds no other key, delay or topic, and the next change no key that it leaves', () =>
   inLab(async (lab) => {
     const { send, stepsOf } = await remindersIn(lab);
@@ -131,6 +194,21 @@ test('an interrupted change holds no other key, delay or topic, and the next cha
     await expect(lab.mortal(packs).update('j', { queues: 3 })).rejects.toThrow();
     await lab.sleep(31_000);
     expect(stepsOf(MOVING)).toEqual([3, 2, 0, 1, 4]);
+  }));
+
+test('a hold ends although the released reminders of a key that has come back are due during the command', () =>
+  inLab(async (lab) => {
+    const { send, expectInOrder } = await remindersIn(lab);
+    await send(0, ['far'], { delayMs: 3_600_000 });
+    await grow(lab.topics);
+    for (const queues of [5, 6]) await expect(lab.mortal(packs).update('j', { queues })).rejects.toThrow();
+    await send(0, [MOVING]);
+    await lab.sleep(31_000);
+
+    const askLeader: GroupPort['askLeader'] = (...request) => lab.sleep(30).then(() => lab.port.askLeader(...request));
+    await new TopicAdmin({ ...lab.port, askLeader }).update('j', {});
+    await expectInOrder(1, [MOVING]);
+    await expectNoHold(lab);
   }));
 
 describe.each(['1s', '5ms'])('under steady traffic with a level of %s', (messageDelayLevel) => {
