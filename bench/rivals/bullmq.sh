@@ -2,9 +2,9 @@
 # BullMQ on one Redis, without replicas. Redis syncs each write; with SYNCED=no once a second.
 # usage: bullmq.sh ROW…     rows: sync-N async-N batch-N e2e-N curve calls-N pop pop256 priorities dedup jobs jobs-distant
 . "$(dirname "$0")/common.sh"
-version=${BULLMQ_VERSION:-6.9.0}
+version=${BULLMQ_VERSION:-6.9.14}
 need redis-server
-node_clients "$cache/bullmq-$version" "bullmq@$version" ioredis@6.0.0
+node_clients "$cache/bullmq-$version" "bullmq@$version" ioredis@6.2.0
 
 select_rows '(sync|async|batch|e2e|calls)-[0-9]+|curve|pop|pop256|priorities|dedup|jobs|jobs-distant' "$@"
 [ ${#rows[@]} -gt 0 ] || exit 0

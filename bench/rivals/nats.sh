@@ -6,7 +6,7 @@ version=${NATS_VERSION:-2.15.4}
 home=$cache/nats-$version
 need go
 [ -x "$home/nats-server" ] || GOBIN=$home go install "github.com/nats-io/nats-server/v2@v$version" >&2
-node_clients "$cache/nats-node-3.4.0" @nats-io/jetstream@3.4.0 @nats-io/transport-node@3.5.0
+node_clients "$cache/nats-node-3.5.0" @nats-io/jetstream@3.5.0 @nats-io/transport-node@3.5.0
 client=${NATS_CLIENT:-node}
 if [ "$client" = go ]; then
   is_current "$home/load" "$rivals/nats" || { go build -C "$rivals/nats" -o "$home/load" . >&2 && touch "$home/load"; }
