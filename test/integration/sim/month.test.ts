@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { StateLimits } from '../../../src/broker/limits.ts';
 import { LedgerClient } from '../../../src/client/ledger-client.ts';
 import type { Io } from '../../../src/io/io.ts';
 import { stateOf } from '../../sim/archive-scenarios.ts';
@@ -92,6 +93,20 @@ async function work(io: Io, day: number): Promise<void> {
   if (day % 2 === 0) await client.close();
 }
 
+/**
+ * Remembered answers age only with further requests, so those of about eight days remain. Their number varies by more
+ * than a leak would add.
+ */
+async function expireAnswers(world: ArchiveWorld): Promise<void> {
+  for (let ms = 0; ms <= StateLimits.answerMs; ms += StateLimits.answerPauseMs) {
+    await world.pass(StateLimits.answerPauseMs);
+    await world.act('client', async (io) => {
+      await using client = new LedgerClient({ endpoints: `ws://${HOST}:7460`, logger: false, io });
+      await client.admin().updateTopic(LASTING, { queues: 2 });
+    });
+  }
+}
+
 interface Sizes {
   readonly bytes: Record<string, number>;
   readonly rows: Record<string, number>;
@@ -132,7 +147,10 @@ test('a month of topics, groups and clients that come and go leaves state, memor
     await world.pass(SETTLE_MS);
     diskBytes.push(world.machine(HOST).disk.usedBytes());
     const tenDays = diskBytes.slice(-10).reduce((sum, bytes) => sum + bytes);
-    if (day % 10 === 0) sizes.push(await measure(world, tenDays));
+    if (day % 10 > 0) continue;
+
+    await expireAnswers(world);
+    sizes.push(await measure(world, tenDays));
   }
   const [day10, day20, day30] = sizes as [Sizes, Sizes, Sizes];
 
