@@ -72,8 +72,12 @@ class Lifecycle {
     this.#modules = modules;
     this.#workers = new Workers(client);
     for (const module of modules.values()) {
-      if (module.metatype === LedgerFirstModule) module.distance = Number.POSITIVE_INFINITY;
       if (module.metatype === LedgerLastModule) module.distance = -1;
+      if (module.metatype !== LedgerFirstModule) continue;
+
+      module.distance = Number.POSITIVE_INFINITY;
+      // Nest 12.9 puts global modules first, by this number.
+      module.hooksPriority = Number.POSITIVE_INFINITY;
     }
   }
 
