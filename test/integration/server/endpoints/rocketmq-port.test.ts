@@ -35,7 +35,8 @@ async function route(
   secured: ChannelCredentials,
   host = '127.0.0.1',
 ): Promise<MessageShape<typeof output>> {
-  const client = new Client(`${host}:${broker.port + 4}`, secured);
+  // gRPC would send the IP address as the server's name, which Node refuses.
+  const client = new Client(`${host}:${broker.port + 4}`, secured, { 'grpc.ssl_target_name_override': 'localhost' });
   const metadata = new Metadata();
   metadata.set('x-mq-client-id', 'test');
   const request = create(input, { topic: { name: 'orders' } });
