@@ -1,4 +1,5 @@
 import { PassThrough } from 'node:stream';
+import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { type Context, NoBrokerError } from '../../../../src/cli/context.ts';
 import { explain } from '../../../../src/cli/output/advice.ts';
@@ -72,7 +73,7 @@ test('an option with another unit gets a suggestion', async () => {
 async function explained(error: Error): Promise<string> {
   const stderr = new PassThrough();
   await explain({ env: {}, stderr } as unknown as Context, error, null);
-  return String(stderr.read());
+  return text(stderr.end());
 }
 
 test('silence of another machine is explained by a replica that waits, not by a missing local cluster', async () => {
