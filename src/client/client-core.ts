@@ -64,6 +64,8 @@ export class ClientCore {
   /** Sends the reply to a request, with its reserved properties. Set by LedgerClient, which has the producers. */
   sendReply: (reply: Message, properties: PropertyList) => Promise<unknown> = () =>
     Promise.reject(new LedgerError('CLOSED'));
+  /** Unanswered pops of all workers, beyond the first of each source (pop/pop-fetcher.ts). */
+  sparePops = 0;
   readonly #sleeps: Sleeps;
   readonly #keys: RequestKeys;
 
@@ -212,7 +214,7 @@ export class ClientCore {
    */
   #whileLeading<T>(brokerName: string, link: Link, answer: Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
-      const forget = this.router.onChange(() => {
+      const forget = this.router.onBrokerChange(() => {
         const leader = this.router.leader(brokerName);
         if (leader === null || leader === link || !leader.ready) return;
         forget();

@@ -11,7 +11,8 @@ import { encodePush, encodeRefusal, encodeResponse, pushHeader, responseHeader }
 import { encodeLargeFrame } from '../protocol/large-frame.ts';
 import type { BodyCodec } from '../protocol/operations/operation.ts';
 import {
-  type Op,
+  isPoll,
+  Op,
   operationOf,
   PUSHES,
   type Pushes,
@@ -28,11 +29,6 @@ import { type LargeResponses, UnfinishedFrames } from './large-frames.ts';
 import type { GatewayLimits } from './limits.ts';
 import type { Traffic } from './traffic.ts';
 
-/**
- * Stands for the raw bytes of a pull, which has none. A pull may wait for a long time, so a stopping broker refuses it
- * instead of waiting.
- */
-export const PARKED = -1;
 const NO_FRAME = new Uint8Array(0);
 
 /** Callbacks from a session to its gateway. */
@@ -74,9 +70,9 @@ export class ClientSession implements Session {
   readonly identity: Identity | null;
   readonly #connection: FrameConnection;
   readonly #owner: SessionOwner;
-  /** Unanswered requests, with the size of their raw bytes; PARKED for pulls. admit() bounds their number. */
+  /** Unanswered requests, with the size of their raw bytes. admit() bounds their number. */
   readonly #pending = new Map<number, Asked & { readonly rawBytes: number }>();
-  #pendingPulls = 0;
+  #pendingPolls = 0;
   #pendingRawBytes = 0;
   #isWindowFull = false;
   #paused = false;
@@ -177,9 +173,9 @@ export class ClientSession implements Session {
     return this.#paused;
   }
 
-  /** Whether the pull that was admitted last may wait for messages. */
-  get mayPullWait(): boolean {
-    return this.#pendingPulls <= this.#owner.limits.maxConnectionRequests;
+  /** Whether the pull or pop that was admitted last may wait for messages. */
+  get mayPollWait(): boolean {
+    return this.#pendingPolls <= this.#owner.limits.maxConnectionRequests;
   }
 
   /** Passes a frame from the client to the receiver, in this turn or a later one. */
@@ -188,23 +184,22 @@ export class ClientSession implements Session {
   }
 
   /**
-   * Registers a request. Pulls are counted separately, so that they cannot displace heartbeats and commits. Only half
-   * of them may wait: otherwise idle queues would leave no capacity for the pulls of further queues.
-   * @param rawBytes PARKED for a pull
+   * Registers a request. Pulls and pops are counted separately, so that they cannot displace sends, heartbeats and
+   * commits. Only half of them may wait: otherwise idle queues would leave no capacity for reading further queues.
    * @returns why it is refused, or null
    */
-  admit({ requestId, op, body }: Request, rawBytes: number): ErrorCode | null {
+  admit({ requestId, op, body, raw }: Request): ErrorCode | null {
     // The client could not distinguish two answers with the same id.
     if (this.#pending.has(requestId)) return 'BAD_REQUEST';
     const { maxConnectionRequests } = this.#owner.limits;
-    const isFull =
-      rawBytes === PARKED
-        ? this.#pendingPulls >= 2 * maxConnectionRequests
-        : this.#pending.size - this.#pendingPulls >= maxConnectionRequests;
+    const isFull = isPoll(op)
+      ? this.#pendingPolls >= 2 * maxConnectionRequests
+      : this.#pending.size - this.#pendingPolls >= maxConnectionRequests;
     if (isFull) return 'TOO_MANY';
-    this.#pending.set(requestId, { op, body, rawBytes });
-    if (rawBytes === PARKED) this.#pendingPulls++;
-    else this.#pendingRawBytes += rawBytes;
+
+    this.#pending.set(requestId, { op, body, rawBytes: raw.length });
+    if (isPoll(op)) this.#pendingPolls++;
+    this.#pendingRawBytes += raw.length;
     if (!this.#isWindowFull && this.#pendingRawBytes > this.#owner.limits.sendWindowBytes) {
       this.#isWindowFull = true;
       this.#pauseOrResume();
@@ -305,8 +300,8 @@ export class ClientSession implements Session {
    * pull changes no state. Yields after each pull.
    */
   *refusePulls(): Task {
-    for (const [requestId, { rawBytes }] of this.#pending) {
-      if (rawBytes === PARKED) yield this.refuse(requestId, 'NOT_READY', 'the broker is stopping');
+    for (const [requestId, { op }] of this.#pending) {
+      if (op === Op.pull) yield this.refuse(requestId, 'NOT_READY', 'the broker is stopping');
     }
   }
 
@@ -332,7 +327,7 @@ export class ClientSession implements Session {
     this.#owner.largeResponses.forget(this);
     this.#frames.clear();
     this.#pending.clear();
-    this.#pendingPulls = 0;
+    this.#pendingPolls = 0;
     this.#pendingRawBytes = 0;
   }
 
@@ -371,10 +366,10 @@ export class ClientSession implements Session {
   #settle(requestId: number): Asked | null {
     const request = this.#pending.get(requestId);
     if (request === undefined) return null;
-    const { rawBytes } = request;
+    const { op, rawBytes } = request;
     this.#pending.delete(requestId);
-    if (rawBytes === PARKED) this.#pendingPulls--;
-    else this.#pendingRawBytes -= rawBytes;
+    if (isPoll(op)) this.#pendingPolls--;
+    this.#pendingRawBytes -= rawBytes;
     // Resume only at half the window: resuming at each answer would read one frame at a time.
     if (this.#isWindowFull && this.#pendingRawBytes <= this.#owner.limits.sendWindowBytes / 2) {
       this.#isWindowFull = false;

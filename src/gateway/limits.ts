@@ -7,8 +7,8 @@ export interface GatewayLimits {
   /** A larger frame closes its connection. */
   readonly maxFrameBytes: number;
   /**
-   * Unanswered requests of one connection, without pulls; further ones are refused with TOO_MANY. As many pulls may
-   * wait for messages. Further pulls do not wait, and are refused beyond twice this value.
+   * Unanswered requests of one connection, without pulls and pops; further ones are refused with TOO_MANY. As many
+   * pulls and pops may wait for messages. Further ones do not wait, and are refused beyond twice this value.
    */
   readonly maxConnectionRequests: number;
   /** Raw bytes of unanswered sends of one connection. Above it, the connection is not read until some are answered. */

@@ -101,7 +101,7 @@ export class Fetcher {
     this.#pauses = pauses;
 
     this.#shortestParkedMs = Math.max(PARKED_AT_LEAST_MS, Math.min(settings.pullWaitMs / 2, PARKED_FOR_SURE_MS));
-    this.#forget = core.router.onChange(() => this.#routeChanged());
+    this.#forget = core.router.onChange(settings.filters.keys(), () => this.#routeChanged());
   }
 
   get heldMessages(): number {

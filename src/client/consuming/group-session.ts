@@ -84,7 +84,7 @@ export class GroupSession {
     this.#core = core;
     this.#options = options;
     this.#events = events;
-    this.#forget = core.router.onChange(() => this.#routeChanged());
+    this.#forget = core.router.onBrokerChange(() => this.#routeChanged());
   }
 
   /**

@@ -16,6 +16,11 @@ const MIN_SHARE = 2;
 const SLOW_FULL_POPS = 8;
 /** A pop keeps handlers from other sources for at most this time: its broker group may be down. */
 const MAX_CLAIM_MS = 250;
+/**
+ * Of one client. A broker lets only so many pops of a connection wait, and each of thousands of workers needs its first
+ * one more than another worker its second.
+ */
+const MAX_SPARE_POPS = 1_024;
 /** Pause after a failed pop. */
 const FAILED_BACKOFF = { baseMs: 100, factor: 2, capMs: 5_000, jitter: true } as const;
 
@@ -139,7 +144,7 @@ export class PopFetcher {
 
   #maxPops({ source, flow, shares }: Feed): number {
     if (flow === 'idle' || this.#settings.ordered) return 1;
-    if (flow !== 'backlog') return shares.count;
+    if (flow !== 'backlog') return this.#core.sparePops < MAX_SPARE_POPS ? shares.count : 1;
     // Under a limit nothing is fetched ahead, so each handler that ends must pop at once.
     return source.receipts.acks.frees === 'place' ? MAX_POPS : NEAR_POPS;
   }
@@ -186,6 +191,7 @@ export class PopFetcher {
     const count = Math.min(next.count, this.#settings.maxMessagesForHandlers);
     const isBacklog = feed.flow === 'backlog';
     const release = isBacklog && this.#feeds.size > 1 ? this.#claim(feed, count) : null;
+    if (feed.pops > 0) this.#core.sparePops++;
     feed.pops++;
     feed.asked += count;
     try {
@@ -195,6 +201,7 @@ export class PopFetcher {
       this.#failed(feed, error);
     }
     feed.pops--;
+    if (feed.pops > 0) this.#core.sparePops--;
     feed.asked -= count;
     release?.();
     this.wake();

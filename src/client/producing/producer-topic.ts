@@ -15,6 +15,8 @@ export interface TopicOwner {
   keysMoved(): void;
   /** The route was not found, and no send waits for it any more. */
   notFound(): void;
+  /** The topic has taken over a route that the router has just got. */
+  routeChanged(): void;
 }
 
 /** One topic in one producer: its route, its queues, and the sends that wait for the route. */
@@ -31,6 +33,7 @@ export class ProducerTopic {
   readonly #router: Router;
   readonly #owner: TopicOwner;
   readonly #newRotation: () => QueueRotation;
+  readonly #forget: () => void;
   /** By brokerName, then queueId. */
   readonly #queues = new Map<string, SendQueue[]>();
 
@@ -44,6 +47,16 @@ export class ProducerTopic {
       found ? this.refresh() : owner.notFound(),
     );
     this.share = new BufferShare(`topic ${name}, whose route is not known yet,`);
+
+    // Refused batches need the new route even if no further send comes.
+    this.#forget = router.onTopicChange(name, () => {
+      this.refresh();
+      owner.routeChanged();
+    });
+  }
+
+  close(): void {
+    this.#forget();
   }
 
   /** Takes over a newer route. @returns whether the route is known */

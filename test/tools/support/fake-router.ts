@@ -18,7 +18,8 @@ type Routes = Pick<
   | 'leader'
   | 'term'
   | 'suspect'
-  | 'onChange'
+  | 'onBrokerChange'
+  | 'onTopicChange'
   | 'noLeader'
   | 'finalDenial'
 >;
@@ -55,7 +56,8 @@ export function producerTo(
     term: () => 1,
     suspect,
     noLeader: (brokerName) => new LedgerError('NO_ROUTE', brokerName),
-    onChange: () => () => true,
+    onBrokerChange: () => () => true,
+    onTopicChange: () => () => true,
     finalDenial: null,
   };
   return new Producer(

@@ -88,7 +88,7 @@ export function popGroups(
     leader: () => undefined,
     findToSend: async () => undefined,
     topic: () => ({ route: { placement: brokerNames.map((brokerName) => ({ brokerName, queues: 1 })) } }),
-    onChange: (listener: () => void) => {
+    onChange: (_topics: unknown, listener: () => void) => {
       listeners.add(listener);
       return () => listeners.delete(listener);
     },
@@ -107,6 +107,7 @@ export function popGroups(
       within: ClientCore.prototype.within,
       onClosed: () => {},
       warnings: new Warnings(clock, false),
+      sparePops: 0,
     } as unknown as ClientCore,
   };
 }

@@ -185,7 +185,7 @@ test.each(['an answer', 'the deadline', 'a lost connection'] as const)(
     const ping = () => new Promise((resolve) => link.request(Op.ping, {}, 1e6, resolve));
     const [first] = Array.from({ length: 100 }, pull);
     expect(await ping()).toBe(null);
-    expect(await pull()).toMatch(/BUSY.*100 unanswered pulls.*more clients/);
+    expect(await pull()).toMatch(/BUSY.*100 unanswered pulls and pops.*more clients/);
     const [connection, requestId] = pulls[0] as [FrameConnection, number];
     if (end === 'an answer') connection.send(encodeRefusal(requestId, 'NOT_LEADER'));
     else if (end === 'the deadline') clock.advance(1);

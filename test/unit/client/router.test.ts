@@ -23,7 +23,7 @@ function makeRouter() {
   const connections: Connections = new Connections(io, link, { onReady: () => {}, onLost: () => {}, onPush: () => {} });
   const router = new Router(io, connections, { seeds: [SEED], requestTimeoutMs: 3_000, refreshMs: 30_000, backoff });
   let changes = 0;
-  router.onChange(() => {
+  router.onBrokerChange(() => {
     changes += 1;
   });
   const said = (term: number, leader: number, replicas: Readonly<Record<number, string>>): BrokerRoute[] => {

@@ -173,7 +173,7 @@ const isLed = ({ core }: GatewayCluster, brokerName: string): boolean => core.ro
 async function untilLed(cluster: GatewayCluster, brokerName: string, untilMs: number): Promise<void> {
   const { core } = cluster;
   const led = Promise.withResolvers<void>();
-  const forget = core.router.onChange(() => {
+  const forget = core.router.onBrokerChange(() => {
     if (isLed(cluster, brokerName)) led.resolve();
   });
   const leftMs = untilMs - core.io.clock.monotonicMs();

@@ -19,7 +19,7 @@ test.each([
   const link = { generation: 1, ready: true };
   const response = Promise.withResolvers<{ body: Assignment }>();
   const core = {
-    router: { onChange: () => () => {}, leader: () => link },
+    router: { onBrokerChange: () => () => {}, leader: () => link },
     askLeader: () => response.promise,
   } as unknown as ClientCore;
   const timing = { heartbeatIntervalMs: 1_000, sessionTimeoutMs: 10_000 };

@@ -13,7 +13,14 @@ test('the topics of a silent broker group do not take all memory of the gateway'
     const route = { topic: name, topicId: 1, version: 1, perm: 6, messageType: 'normal', placement } as const;
     return { route, queues: configuredQueues(route) };
   };
-  const router = { topic, leader: () => null, finalDenial: null, suspect: () => undefined, onChange: () => () => true };
+  const router = {
+    topic,
+    leader: () => null,
+    finalDenial: null,
+    suspect: () => undefined,
+    onBrokerChange: () => () => true,
+    onTopicChange: () => () => true,
+  };
   const cluster = {
     core: { io: { clock, random: new SeededRandom() }, router, tracing: null },
     onClose: () => undefined,
