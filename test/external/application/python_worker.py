@@ -13,7 +13,7 @@ def note(**event):
 
 def noting_post(path, body="", **options):
     answer = post(path, body, **options)
-    if path.endswith("/finish") and answer is not None:
+    if "/finish" in path and answer is not None:
         note(confirmed=json.loads(body))
     return answer
 

@@ -105,19 +105,28 @@ export class HttpWorker {
 
   async #run(query: string): Promise<void> {
     const { signal } = this.#closing;
-    while (!signal.aborted)
-      for (const job of (await this.#post(`take?${query}`, '', { signal })).json.jobs) await this.#work(job);
+    while (!signal.aborted) {
+      const jobs: TakenJob[] = (await this.#post(`take?${query}`, '', { signal })).json.jobs;
+      for (let job = jobs.shift(); job !== undefined; job = jobs.shift()) jobs.push(...(await this.#work(job)));
+    }
   }
 
-  async #work(job: TakenJob): Promise<void> {
+  /** @returns the jobs that its finish has taken */
+  async #work(job: TakenJob): Promise<readonly TakenJob[]> {
+    const { signal } = this.#closing;
     const { clock } = this.#http;
     const post = (verb: string, body?: unknown) => this.#post(`attempts/${job.receipt}/${verb}`, body);
-    const handled = this.#handler(job, this.#closing.signal);
+    const handled = this.#handler(job, signal);
     do {
       const end = await within(clock, RENEW_MS, handled);
-      if (end !== undefined) return void (await post(...end));
-      if (clock.monotonicMs() >= this.#releaseMs) return void (await post('return'));
+      if (end !== undefined) {
+        const [verb, body] = end;
+        const takesNext = verb === 'finish' && !signal.aborted;
+        return (await post(takesNext ? 'finish?take=1' : verb, body)).json?.jobs ?? [];
+      }
+      if (clock.monotonicMs() >= this.#releaseMs) return post('return').then(() => []);
     } while ((await post('renew')).status === 204);
+    return [];
   }
 
   async #post(path: string, body: unknown, options?: Options) {

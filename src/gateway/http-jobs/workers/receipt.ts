@@ -1,6 +1,6 @@
 import { crc32 } from '../../../base/crc.ts';
 import { name } from '../../../protocol/operations/operation.ts';
-import { map, nullable, oneOf, textUpTo, u16, u32, u53, type Value } from '../../../protocol/schema.ts';
+import { map, nullable, oneOf, optional, textUpTo, u16, u32, u53, type Value } from '../../../protocol/schema.ts';
 import { bad, shown } from '../request-options.ts';
 
 const VERSION = 1;
@@ -21,6 +21,8 @@ const FIELDS = {
   /** The delay after a failure; null: this is the last attempt. */
   retryMs: nullable(u32),
   worker: name,
+  /** As the take had it, for the take that a finish asks for. */
+  maxAttempts: optional(nullable(u16)),
 };
 const NAMES = Object.keys(FIELDS) as readonly (keyof Receipt)[];
 const receiptFields = map(FIELDS);

@@ -22,8 +22,9 @@ const jobForms = (method: string, query = '') => [
 ];
 
 /** A receipt has no signature, so any client can make one. */
-const attempt = (verb: string) =>
-  changes((t): Request => {
+const attempt =
+  (verb: string) =>
+  (t: Target): Request => {
     const delivery = { topic: t.topic, group: t.group, brokerName: t.brokerName, queueId: 0, checkpoint: t.checkpoint };
     const job = {
       offset: t.sentOffset,
@@ -34,7 +35,7 @@ const attempt = (verb: string) =>
       worker: 'worker',
     } as const;
     return { path: `${encodeURIComponent(t.topic)}/attempts/${formatReceipt({ ...delivery, ...job })}/${verb}` };
-  });
+  };
 
 export const http: Channel = {
   requestNames: Object.keys(QUERIES),
@@ -44,10 +45,10 @@ export const http: Channel = {
     POST: changes((t) => ({ path: pathOf(t, 'jobs'), body: '{}' })),
     bulk: changes((t) => ({ path: pathOf(t, 'bulk'), body: '{"jobs":[{"body":1}]}' })),
     DELETE: changes(...jobForms('DELETE', '&force=true')),
-    renew: attempt('renew'),
-    finish: attempt('finish'),
-    fail: attempt('fail'),
-    return: attempt('return'),
+    renew: changes(attempt('renew')),
+    finish: changes(attempt('finish'), attempt('finish?take=100')),
+    fail: changes(attempt('fail')),
+    return: changes(attempt('return')),
   },
   revealing: ['GET', 'take'],
 

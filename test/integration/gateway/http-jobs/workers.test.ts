@@ -52,7 +52,9 @@ test('a receipt gives no right that its user lacks', async () => {
     const [{ receipt }] = (await post('videos/take', 'worker')).json.jobs;
     for (const path of [
       'take',
-      ...['renew', 'finish', 'fail', 'fail?retry=false', 'return'].map((verb) => `attempts/${receipt}/${verb}`),
+      ...['renew', 'finish', 'finish?take=1', 'fail', 'fail?retry=false', 'return'].map(
+        (verb) => `attempts/${receipt}/${verb}`,
+      ),
     ]) {
       expect(await call(broker.port, `POST videos/${path}`)).toMatchObject({ status: 401 });
       for (const user of ['sender', 'other-group', 'other-topic'])
@@ -60,7 +62,8 @@ test('a receipt gives no right that its user lacks', async () => {
     }
     const forOwnGroup = formatReceipt({ ...parseReceipt(receipt, 'videos'), group: 'other' });
     expect(await post(`videos/attempts/${forOwnGroup}/finish`, 'other-group')).toMatchObject({ status: 410 });
-    expect(await post(`videos/attempts/${receipt}/finish`, 'worker')).toMatchObject({ status: 204 });
+    const [verb, status] = count === 0 ? ['finish', 204] : ['finish?take=1', 200];
+    expect(await post(`videos/attempts/${receipt}/${verb}`, 'worker')).toMatchObject({ status });
   }
 }, 120_000);
 
