@@ -84,6 +84,18 @@ describe.each([
     }),
   );
 
+  test('a pause counts from its call', () =>
+    afterSleep(async ({ mails, sleep }) => {
+      await mails.pause({ forMs: HOUR_MS });
+      await mails.add('x');
+      await mails.work(() => {}, { onError() {} });
+      await sleep(SETTLED_MS);
+      expect(await mails.counts()).toMatchObject({ waiting: 1 });
+
+      await sleep(HOUR_MS);
+      expect(await mails.counts()).toMatchObject({ waiting: 0 });
+    }));
+
   test('a window counts from its send', () =>
     afterSleep(async ({ mails, sleep }) => {
       const add = () => mails.add('x', { dedupKey: 'o-1', dedupWindowMs: HOUR_MS });
