@@ -27,7 +27,7 @@ interface Life {
 }
 
 /**
- * Invariant (docs/guarantees.md, Administration), for each broker group: every later request sees a change. A created
+ * Invariant (docs/guarantees.md), for each broker group: every later request sees a change. A created
  * topic is listed until its deletion is requested. Its version never goes back, its number of queues never decreases,
  * and a version never has two different contents. A deleted incarnation never comes back, even if requests arrive late.
  */
