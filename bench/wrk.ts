@@ -14,8 +14,8 @@ export function needWrk(): void {
     throw new Error('HTTP is measured with wrk; on Debian: apt-get install wrk');
 }
 
-/** Each connection stays open, and waits for each answer. @returns requests a second @throws if one has failed */
-export async function postRate(url: string, body: string, connections: number, seconds: number): Promise<number> {
+/** Each connection stays open, and waits for each answer. @throws if a request has failed */
+export async function postFor(url: string, body: string, connections: number, seconds: number): Promise<Summary> {
   const load = ['--threads=1', `--connections=${connections}`, `--duration=${seconds}s`, '--timeout=30s'];
   const { stdout } = await promisify(execFile)('wrk', [
     ...load,
@@ -27,5 +27,5 @@ export async function postRate(url: string, body: string, connections: number, s
 
   const summary = JSON.parse(stdout.slice(stdout.lastIndexOf('{'))) as Summary;
   if (summary.errors > 0) throw new Error(`${summary.errors} requests to ${url} have failed:\n${stdout}`);
-  return summary.requests / summary.seconds;
+  return summary;
 }
