@@ -85,7 +85,7 @@ export function pullHeadroomBytes(batches: number): number {
  * The same for the batches of one queue in a pop's response, unless they have references. Its header names each field.
  */
 export function popHeadroomBytes(batches: number): number {
-  return 192 + batches * 80;
+  return 224 + batches * 80;
 }
 
 /**

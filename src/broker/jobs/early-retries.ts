@@ -33,7 +33,7 @@ export class EarlyRetries {
     this.#receipts = receipts;
   }
 
-  /** Each later failure gets a checkpoint with a higher id. */
+  /** The entry of each later failure has a higher token. */
   get newestId(): number {
     const { state } = this.#context;
     return state.tokens.of(state.appliedIndex);
@@ -100,7 +100,8 @@ export class EarlyRetries {
     let started = 0;
     for (const [queueId, checkpoint] of this.#checkpoints(group, topic, only)) {
       // A failure always has a checkpoint of its own.
-      if (checkpoint.id <= upTo && checkpoint.delivery.phase === Phase.failed && !this.#isDue(checkpoint))
+      const { phase, failureToken = checkpoint.id } = checkpoint.delivery;
+      if (phase === Phase.failed && failureToken <= upTo && !this.#isDue(checkpoint))
         piece.push([group, topic.id, queueId, checkpoint.id, checkpoint.firstLeft()]);
       if (scheduler.shouldYield(1)) await scheduler.pause('request');
       if (piece.length < PIECE) continue;

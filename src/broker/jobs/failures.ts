@@ -11,6 +11,7 @@ import {
 import type { RequestBody } from '../../protocol/operations.ts';
 import { EntryType } from '../../replica/types.ts';
 import type { BrokerContext } from '../context.ts';
+import { Phase } from '../pop/state/checkpoints.ts';
 import { isIntactEntry } from '../pull/intact-entries.ts';
 import { LogRanges } from '../pull/log-ranges.ts';
 import type { Reader } from '../pull/reader.ts';
@@ -20,8 +21,17 @@ import { decodeCommand } from '../state/commands.ts';
 import { failureHash } from './state/failure-hash.ts';
 import type { TracerParts } from './trace.ts';
 
-/** More than any `popFail` entry has, so one read of the files is enough. */
-const MAX_ENTRY_BYTES = 4_096;
+/** Few entries with failures have more, so one read of the files is usually enough. */
+const USUAL_ENTRY_BYTES = 4_096;
+/** More than any of them has. */
+const MAX_ENTRY_BYTES = 64 * 1024;
+
+/** A job, and the position of the entry that reported its failure. */
+export interface FailurePlace {
+  readonly position: number;
+  readonly queueId: number;
+  readonly offset: number;
+}
 
 export type Failure = Pick<JobState, 'consumer' | 'reason'>;
 
@@ -33,16 +43,36 @@ interface Parts {
 /**
  * Reads the error of a failed attempt, and its worker. They stay in the entry that reported the failure, and its
  * checkpoint has only the position. So they survive a change of leader, and cost a snapshot one number.
- * @param position undefined: no error was reported @throws LedgerError REPAIRING
+ * @param place undefined: no error was reported @throws LedgerError REPAIRING
  */
-export async function failureAt(parts: Parts, position: number | undefined): Promise<Failure> {
-  if (position === undefined) return {};
-  const entry = await entryAt(parts, position);
+export async function failureAt(parts: Parts, place: FailurePlace | undefined): Promise<Failure> {
+  if (place === undefined) return {};
+  const entry = await entryAt(parts, place.position);
   if (entry === null) return { reason: REASON_NOT_RETAINED };
+
+  const reported = reportedIn(entry, place);
+  assert(reported !== null, 'a checkpoint has the position of its failure');
+  return failureOf(reported);
+}
+
+/** @returns null if the entry reports no failure at this place of a queue */
+function reportedIn(
+  entry: Uint8Array,
+  { queueId, offset }: Omit<FailurePlace, 'position'>,
+): (Reason & { readonly group: string; readonly topicId: number }) | null {
   const decoded = decodeCommand(entry.subarray(ENTRY_HEADER_BYTES));
   const command = decoded.type === 'once' ? decoded.command : decoded;
-  assert(command.type === 'popFail', 'a checkpoint has the position of its failure');
-  return failureOf(command);
+
+  if (command.type === 'popFail') {
+    const [group, topicId, inQueue, , at] = command.receipt;
+    return inQueue === queueId && at === offset ? { ...command, group, topicId } : null;
+  }
+  if (command.type !== 'popRelease') return null;
+
+  const job = command.jobs.find(([inQueue, , at]) => inQueue === queueId && at === offset);
+  if (job === undefined) return null;
+  const [, , , , phase, reason] = job;
+  return phase === Phase.failed ? { ...command, reason: command.reasons[reason] as string } : null;
 }
 
 /**
@@ -70,12 +100,9 @@ export async function failuresOf(
     for (const position of positions) {
       const entry = await entries.at(position);
       if (entry?.[Entry.type] !== EntryType.command) continue;
-      const decoded = decodeCommand(entry.subarray(ENTRY_HEADER_BYTES));
-      const command = decoded.type === 'once' ? decoded.command : decoded;
-      if (command.type !== 'popFail') continue;
-      const [group, ofTopic, queueId, , offset] = command.receipt;
-      if (group === job.group && ofTopic === topicId && queueId === job.queueId && offset === job.offset)
-        failures.push({ timeMs: readU53(entry, Entry.logTimeMs), worker: command.member, reason: command.reason });
+      const reported = reportedIn(entry, job);
+      if (reported?.group === job.group && reported.topicId === topicId)
+        failures.push({ timeMs: readU53(entry, Entry.logTimeMs), worker: reported.member, reason: reported.reason });
     }
     beforePosition = restBefore;
   }
@@ -121,9 +148,12 @@ async function entryAt({ context, reader }: Parts, position: number): Promise<Ui
     start.length < ENTRY_HEADER_BYTES ? 0 : readU32(start, Entry.sizeBytes);
   try {
     const header = replica.readHot(position, ENTRY_HEADER_BYTES);
-    const bytes =
+    let bytes =
       (header && replica.readHot(position, sizeOf(header))?.slice()) ??
-      (await reader.readBytes(position, MAX_ENTRY_BYTES));
+      (await reader.readBytes(position, USUAL_ENTRY_BYTES));
+    // The size is not verified yet.
+    if (sizeOf(bytes) > bytes.length)
+      bytes = await reader.readBytes(position, Math.min(sizeOf(bytes), MAX_ENTRY_BYTES));
     const entry = bytes.subarray(0, sizeOf(bytes));
     // The reader reports the damage, and throws.
     return isIntactEntry(entry, position) ? entry : reader.verified(entry, position);

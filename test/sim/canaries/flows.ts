@@ -1,6 +1,6 @@
 import { Outcomes } from '../../../src/broker/jobs/ends/outcomes.ts';
 import { Sleepers } from '../../../src/broker/jobs/flows/sleepers.ts';
-import { NoteTable } from '../../../src/broker/jobs/notes/state.ts';
+import { NoteTable } from '../../../src/broker/jobs/notes/state/notes.ts';
 import { PopTable } from '../../../src/broker/pop/state/pop-table.ts';
 import type { PlainCommand } from '../../../src/broker/state/commands.ts';
 import { ClientCore } from '../../../src/client/client-core.ts';

@@ -2,8 +2,8 @@
  * Reads the deliveries of fair groups from the log of one broker group. It shares no code with the leader's index of
  * keys.
  */
-import type { Checkpoint } from '../../../src/broker/pop/state/checkpoints.ts';
-import { type Command, type CommandOf, decodeCommand, type PlainCommand } from '../../../src/broker/state/commands.ts';
+import { type Checkpoint, Phase, releasedId } from '../../../src/broker/pop/state/checkpoints.ts';
+import { type Command, decodeCommand, type PlainCommand } from '../../../src/broker/state/commands.ts';
 import type { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
 import type { TopicState } from '../../../src/broker/topics/state/topics.ts';
 import { findMessageProperty } from '../../../src/protocol/batch-keys.ts';
@@ -12,7 +12,7 @@ import { Property } from '../../../src/protocol/properties.ts';
 import { type AppliedEntry, EntryType } from '../../../src/replica/types.ts';
 
 const FIRST_DELIVERIES: readonly string[] = ['popTake', 'popTakeMany', 'popPick'];
-const RETRIES: readonly string[] = ['popRevive', 'popRescue', 'popRescueSome'];
+const RETRIES: readonly string[] = ['popRevive', 'popRescue', 'popRescueSome', 'popReviveMany'];
 const RESETS: readonly string[] = ['groupResetOffset', 'popForget'];
 /** Under a rate, the end of a job's life counts as expired: this fraction, and at most this time. */
 const END_OF_LIFE = { fraction: 0.1, maxMs: 100 } as const;
@@ -111,13 +111,18 @@ export class FairLog {
     return { queueId, offset, key: null, expiresFromMs: 0, ...this.#sent[queueId]?.[offset], checkpoint };
   }
 
-  #returned(
-    state: BrokerStateMachine,
-    entry: AppliedEntry,
-    { group, topicId, queueId }: CommandOf<'popReturn'>,
-  ): Job[] {
-    const checkpoint = state.pop.queue(group, topicId, queueId)?.checkpoints.get(state.tokens.of(entry.index));
-    return checkpoint?.offsetsLeft().map((offset) => this.#job(queueId, offset, checkpoint)) ?? [];
+  #returned(state: BrokerStateMachine, entry: AppliedEntry, command: PlainCommand): Job[] {
+    if (command.type !== 'popReturn' && command.type !== 'popRelease') return [];
+    const made =
+      command.type === 'popReturn'
+        ? [[command.queueId, state.tokens.of(entry.index)] as const]
+        : command.jobs.map(([queueId], at) => [queueId, releasedId(entry.position, at)] as const);
+
+    return made.flatMap(([queueId, id]) => {
+      const checkpoint = state.pop.queue(command.group, command.topicId, queueId)?.checkpoints.get(id);
+      if (checkpoint?.delivery.phase !== Phase.returned) return [];
+      return checkpoint.offsetsLeft().map((offset) => this.#job(queueId, offset, checkpoint));
+    });
   }
 
   #judge(state: BrokerStateMachine, topic: TopicState, entry: AppliedEntry, command: PlainCommand): void {
@@ -140,7 +145,7 @@ export class FairLog {
     const isRetry = RETRIES.includes(command.type);
     const token = isRetry || FIRST_DELIVERIES.includes(command.type) ? state.tokens.of(entry.index) : null;
     const delivered = jobs.filter(({ checkpoint }) => checkpoint?.id === token);
-    const returned = command.type === 'popReturn' ? this.#returned(state, entry, command) : [];
+    const returned = this.#returned(state, entry, command);
     const limit = state.controls.of(group)?.limits.get(topic.name)?.limit.perKey;
     const isTrimmed = topic.queues.some(
       ({ queueId, minOffset }) => (state.pop.queue(group, topic.id, queueId)?.doneOffset() ?? minOffset) < minOffset,
@@ -160,9 +165,10 @@ export class FairLog {
 }
 
 function isByKey(command: PlainCommand): boolean {
-  return command.type === 'popTakeMany'
-    ? command.takes.length === 0
-    : command.type === 'popPick' || command.type === 'popRescueSome';
+  if (command.type === 'popTakeMany') return command.takes.length === 0;
+  // Without picks, it does not show how its retries were chosen.
+  if (command.type === 'popReviveMany') return command.picks.length > 0;
+  return command.type === 'popPick' || command.type === 'popRescueSome';
 }
 
 function plainCommands(command: Command): PlainCommand[] {

@@ -200,6 +200,13 @@ export const REQUESTS: { readonly [O in keyof Requests]: Requests[O] } = {
   },
   [Op.popChange]: { group: 'g', topic: 't', queueId: 3, checkpoint: 2 ** 40, offset: 9, invisibleMs: 0 },
   [Op.popBackOff]: { group: 'g', topic: 't', queueId: 3, checkpoint: 2 ** 40, offset: 9, forMs: 30_000 },
+  [Op.popRelease]: {
+    group: 'g',
+    topic: 't',
+    member: 'c@1',
+    reasons: ['Error: down'],
+    jobs: [{ queueId: 3, checkpoint: 2 ** 40, offset: 9, as: 'failed', invisibleMs: 30_000, reason: 0 }],
+  },
   [Op.popEnd]: { group: 'g', topic: 't' },
   [Op.popRenew]: {
     group: 'g',
@@ -434,6 +441,7 @@ export const RESPONSES: { readonly [O in Exclude<keyof Responses, SendOp>]: Resp
   [Op.popAckRanges]: { expired: [1, 3] },
   [Op.popChange]: { checkpoint: 2 ** 41 },
   [Op.popBackOff]: { isFair: true },
+  [Op.popRelease]: { errors: [0] },
   [Op.popNotes]: { expired: [0] },
   [Op.jobNote]: { json: '{"page":2}' },
   [Op.jobOutcomes]: {

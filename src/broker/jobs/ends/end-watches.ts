@@ -9,6 +9,8 @@ import type { JobLocation, Places } from './places.ts';
 import { Rounds } from './rounds.ts';
 
 const MAX_READING = 8;
+/** If more jobs wait for a result, they hear of it only after apply, over several turns. */
+const MAX_TOLD_EARLY = 64;
 /** Pauses between the reads of a job that could not be read, or has no place. */
 const AGAIN = { firstMs: 100, maxMs: 15_000 } as const;
 
@@ -45,6 +47,7 @@ interface Watch {
   readonly group: string;
   readonly msgId: string;
   readonly listeners: Set<Listener>;
+  readonly onEnding: Set<() => void>;
   place: JobLocation | null;
   /** As of its last visit. */
   holdup: Checkpoint | null;
@@ -81,7 +84,8 @@ export class EndWatches {
     this.#rounds = new Rounds(context, this.#watches, (watch) => this.#visit(watch));
   }
 
-  watch({ topic: name, group, msgId }: WatchedJob, listener: Listener): Unwatch {
+  /** @param onEnding may be called when a result of the job is proposed, which apply can still refuse */
+  watch({ topic: name, group, msgId }: WatchedJob, listener: Listener, onEnding?: () => void): Unwatch {
     const { leadership, state } = this.#context;
     const topic = state.topics.named(name);
     if (topic === undefined || !leadership.ready) {
@@ -91,8 +95,9 @@ export class EndWatches {
 
     const key = keyOf(topic, group, msgId);
     const known = this.#watches.get(key);
-    const watch = known ?? { key, topic, group, msgId, listeners: new Set(), ...UNREAD };
+    const watch = known ?? { key, topic, group, msgId, listeners: new Set(), onEnding: new Set(), ...UNREAD };
     watch.listeners.add(listener);
+    if (onEnding !== undefined) watch.onEnding.add(onEnding);
     if (known === undefined) {
       this.#watches.set(key, watch);
       this.#rounds.start();
@@ -100,13 +105,25 @@ export class EndWatches {
     } else if (known.isUnfinished) listener('unfinished');
 
     return () => {
+      if (onEnding !== undefined) watch.onEnding.delete(onEnding);
       if (watch.listeners.delete(listener) && watch.listeners.size === 0) this.#end(watch, 'unknown');
     };
   }
 
+  /** A result is proposed. */
+  finishing(topic: TopicState, group: string, msgId: string): void {
+    const watch = this.#watchOf(topic, group, msgId);
+    if (watch === undefined || watch.onEnding.size > MAX_TOLD_EARLY) return;
+    for (const onEnding of watch.onEnding) onEnding();
+  }
+
   finished(topic: TopicState, group: string, msgId: string): void {
-    const watch = this.#watches.size === 0 ? undefined : this.#watches.get(keyOf(topic, group, msgId));
+    const watch = this.#watchOf(topic, group, msgId);
     if (watch !== undefined) this.#end(watch, 'ended');
+  }
+
+  #watchOf(topic: TopicState, group: string, msgId: string): Watch | undefined {
+    return this.#watches.size === 0 ? undefined : this.#watches.get(keyOf(topic, group, msgId));
   }
 
   /** The checkpoint that keeps a watched job from ending: its own, or that of the first job of its key. */

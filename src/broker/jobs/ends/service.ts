@@ -27,9 +27,10 @@ import { RecentJobs } from './recent-jobs.ts';
  *     place against the state, without a read. Otherwise it searches the log for a result, and then traces A.
  *  3. Watch. A is unfinished, so the request waits for up to 2 s, and the client then repeats it. `end-watches.ts` has
  *     one watch for A, however many requests and jobs wait for it.
- *  4. Look. A worker pops B, and asks for the ends of its parts with the same request, but without waiting
- *     (`client/results/earlier-jobs.ts`). Only this *look* lets B start. A is unfinished, so the worker returns B, and
- *     B *sleeps*: the command `popSleep` gives its checkpoint that phase, and the longest invisible time, 12 hours.
+ *  4. Look. A worker pops B, and needs the ends of its parts (`client/results/earlier-jobs.ts`). Only this *look* lets
+ *     B start. The delivery brings them if the cache has them (`../flows/looks.ts`). Otherwise the worker asks with the
+ *     request of step 2, but without waiting. A is unfinished, so the worker returns B, and B *sleeps*: its checkpoint
+ *     gets that phase, and the longest invisible time, 12 hours.
  *  5. Sleep. On B's leader, `../flows/service.ts` passes that checkpoint to `../flows/sleepers.ts`, which reads B's
  *     list from the log. `../flows/part-watch.ts` watches the parts. In the same broker group, it joins the watch of
  *     step 3. For another group, `../flows/remote-watches.ts` asks A's leader by datagram, again and again because
@@ -41,10 +42,12 @@ import { RecentJobs } from './recent-jobs.ts';
  *     or got a new place.
  *  7. Wake. The waiting request is answered with A's end, and a datagram goes to each leader that has asked. When all
  *     parts of B have ended, `../flows/wakes.ts` proposes `popWake`, which makes B due. A worker then looks again.
+ *     If A was B's last part, B is woken as soon as A's result is proposed, and a parked pop takes it in the same write
+ *     group. So a step of a chain costs one round of consensus.
  *
  * ## What is replicated
  *
- * The log has both jobs, A's result, and the note in which B's worker records how many parts have ended. The state has
+ * The log has both jobs, A's result, and the note in which B's worker records that some parts have ended. The state has
  * B's sleeping checkpoint. All else is only in the leader's memory: the cache, watches, waiting requests, questions of
  * other leaders, and wakes that are not proposed yet. Watches and wakes decide only when an end is looked up. A wake
  * that comes too early costs one look. One that never comes delays B until its invisible time ends.
@@ -53,6 +56,7 @@ import { RecentJobs } from './recent-jobs.ts';
  * Callers repeat their requests. The leaders of other groups see the new term, and repeat their questions.
  */
 export class EndService implements Lifecycle {
+  readonly reader: EndReader;
   readonly outcomes: Outcomes;
   readonly watches: EndWatches;
   readonly #context: BrokerContext;
@@ -64,9 +68,9 @@ export class EndService implements Lifecycle {
     this.#context = context;
     this.#recent = new RecentJobs(context.state);
 
-    const ends = new EndReader({ ...parts, places, recent: this.#recent });
-    this.watches = new EndWatches(context, ends, places);
-    this.outcomes = new Outcomes(context, ends, this.watches);
+    this.reader = new EndReader({ ...parts, places, recent: this.#recent });
+    this.watches = new EndWatches(context, this.reader, places);
+    this.outcomes = new Outcomes(context, this.reader, this.watches);
   }
 
   /** @param baseOffset of a half message, it is the number of its transaction */

@@ -29,7 +29,8 @@ export function partsOf(after: string | undefined, group: string): readonly Earl
 /** What all watches of parts share. */
 export class PartPool {
   readonly scheduler: Scheduler;
-  readonly watch: (part: NamedJob, listener: Listener) => Unwatch;
+  /** As EndWatches.watch(). */
+  readonly watch: (part: NamedJob, listener: Listener, onEnding?: () => void) => Unwatch;
   used = 0;
 
   constructor(scheduler: Scheduler, watch: PartPool['watch']) {
@@ -45,6 +46,8 @@ export class PartPool {
 interface OpenPart {
   readonly part: EarlierJob;
   isUnfinished: boolean;
+  /** Its result was proposed. */
+  isEnding: boolean;
   unwatch: Unwatch | null;
 }
 
@@ -54,18 +57,24 @@ export class PartWatch {
   hasWaited = false;
   readonly #pool: PartPool;
   readonly #listener: Listener;
+  readonly #onEnding: (() => void) | undefined;
   readonly #count: number;
   /** The parts that have not ended, by their position in the list. */
   readonly #open: Map<number, OpenPart>;
   #withoutNews: number;
+  #ending = 0;
   #isClosed = false;
 
-  /** @param parts at least one */
-  constructor(pool: PartPool, parts: readonly EarlierJob[], listener: Listener) {
+  /**
+   * @param parts at least one
+   * @param onEnding may be called when the results of all open parts are proposed. They do not count as ended yet
+   */
+  constructor(pool: PartPool, parts: readonly EarlierJob[], listener: Listener, onEnding?: () => void) {
+    this.#onEnding = onEnding;
     this.#pool = pool;
     this.#listener = listener;
     this.#count = parts.length;
-    this.#open = new Map(parts.map((part, at) => [at, { part, isUnfinished: false, unwatch: null }]));
+    this.#open = new Map(parts.map((part, at) => [at, { part, isUnfinished: false, isEnding: false, unwatch: null }]));
     this.#withoutNews = parts.length;
     pool.used += parts.length - 1;
   }
@@ -111,9 +120,17 @@ export class PartWatch {
 
   *#watchAll(): Task {
     for (const [at, open] of this.#open) {
-      open.unwatch = this.#pool.watch(open.part, (news) => this.#heard(at, open, news));
+      const onEnding = this.#onEnding && (() => this.#heardEnding(open));
+      open.unwatch = this.#pool.watch(open.part, (news) => this.#heard(at, open, news), onEnding);
       if (this.#pool.scheduler.shouldYield(8)) yield;
     }
+  }
+
+  #heardEnding(open: OpenPart): void {
+    if (open.isEnding) return;
+    open.isEnding = true;
+    this.#ending++;
+    if (this.#ending === this.#open.size) this.#onEnding?.();
   }
 
   #heard(at: number, open: OpenPart, news: News): void {
@@ -127,7 +144,10 @@ export class PartWatch {
     if (news === 'unfinished') {
       open.isUnfinished = true;
       this.hasWaited = true;
-    } else if (this.#open.delete(at) && this.#open.size > 0) this.#pool.used--;
+    } else if (this.#open.delete(at)) {
+      if (open.isEnding) this.#ending--;
+      if (this.#open.size > 0) this.#pool.used--;
+    }
 
     if (this.#open.size === 0) this.#listener('ended');
     else if (completesNews) this.#listener('unfinished');

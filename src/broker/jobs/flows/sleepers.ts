@@ -12,7 +12,7 @@ import type { Checkpoint } from '../../pop/state/checkpoints.ts';
 import type { PopQueueAddress } from '../../pop/state/pop-queue.ts';
 import type { Reader } from '../../pull/reader.ts';
 import type { TopicState } from '../../topics/state/topics.ts';
-import type { EndWatches } from '../ends/end-watches.ts';
+import type { EndWatches, Listener } from '../ends/end-watches.ts';
 import { Rounds } from '../ends/rounds.ts';
 import type { NoteReader } from '../notes/note-reader.ts';
 import { type PartPool, PartWatch, partsOf } from './part-watch.ts';
@@ -253,12 +253,18 @@ export class Sleepers {
     }
 
     sleeper.watchesOnlyLast = !hasRoom;
-    sleeper.watch = new PartWatch(pool, hasRoom ? parts : parts.slice(-1), (news) => {
-      if (news === 'unknown') this.#wake(sleeper);
-      if (news !== 'ended') return;
+    const ended = (): void => {
       sleeper.hasWaited ||= sleeper.watch?.hasWaited === true;
       this.#passed(sleeper);
-    });
+    };
+    const listener: Listener = (news) => {
+      if (news === 'unknown') this.#wake(sleeper);
+      else if (news === 'ended') ended();
+    };
+    // If apply refuses the last result, the job is delivered in vain, and falls asleep again.
+    sleeper.watch = hasRoom
+      ? new PartWatch(pool, parts, listener, ended)
+      : new PartWatch(pool, parts.slice(-1), listener);
     sleeper.watch.start();
   }
 

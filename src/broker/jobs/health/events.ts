@@ -71,8 +71,10 @@ export function noteProgress(context: BrokerContext, group: string, topicId: num
   if (awaited.has(key)) awaited.set(key, nowMs);
 }
 
+type Returned = Pick<PopChangeRequest, 'group' | 'topic' | 'queueId' | 'count' | 'invisibleMs' | 'isWaiting'>;
+
 /** @param id of the checkpoint that the returned jobs have now */
-export function noteReturned(context: BrokerContext, request: PopChangeRequest, id: number): void {
+export function noteReturned(context: BrokerContext, request: Returned, id: number): void {
   const { clock, observations, state } = context;
   const { group, topic, queueId, count = 1, invisibleMs, isWaiting = false } = request;
   const topicId = state.topics.named(topic)?.id ?? 0;

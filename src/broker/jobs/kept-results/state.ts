@@ -15,7 +15,7 @@ import {
   type StateTable,
 } from '../../state/state-table.ts';
 import type { Topics } from '../../topics/state/topics.ts';
-import type { StoredNote } from '../notes/commands.ts';
+import type { StoredNote } from '../notes/state/commands.ts';
 import type { KEPT_RESULT_COMMANDS } from './commands.ts';
 
 const MAX_SMALL_BYTES = 1024;

@@ -161,8 +161,8 @@ export class Rows {
     return state.state === this.#request.state ? state : null;
   }
 
-  #failureOf({ letter, failurePosition }: State): Promise<Failure> {
-    return letter === undefined ? failureAt(this.#scope, failurePosition) : this.#letters.at(letter.offset);
+  #failureOf({ letter, failure }: State): Promise<Failure> {
+    return letter === undefined ? failureAt(this.#scope, failure) : this.#letters.at(letter.offset);
   }
 
   async #hasFailure(state: State): Promise<boolean | 'unknown'> {

@@ -5,7 +5,10 @@ import type { Job, Rule } from './key.ts';
 import { KeyIndex, type Offer } from './key-index.ts';
 
 /** The offsets of one delivery lie within a range of this size. Its checkpoint and its answer have a bit for each. */
-const MAX_SPAN = 4_096;
+export const MAX_SPAN = 4_096;
+
+/** Whether the job of a checkpoint may share a delivery with others (../serving/joined-retries.ts). */
+export type MayJoin = (checkpoint: Checkpoint) => boolean;
 
 /** Messages of one queue that are reserved for one delivery. */
 export interface Choice {
@@ -16,6 +19,8 @@ export interface Choice {
   readonly best: number;
   /** Messages whose pending acknowledgements must have succeeded before these are delivered. */
   readonly after: readonly number[];
+  /** The checkpoint of each message, if they are retries that join. Otherwise empty. */
+  readonly retries: readonly Checkpoint[];
   /** False once a reset, or a change of leader or of the group's limit, has made the choice void. */
   isValid(): boolean;
   /** Releases the messages outside [from, to). */
@@ -35,6 +40,7 @@ export function plainChoice(queue: QueueState, popped: PopQueue, count: number, 
     offsets,
     best: popped.waiting.first,
     after: [],
+    retries: [],
     isValid,
     keep: nothing,
     chargeOnly: nothing,
@@ -42,19 +48,21 @@ export function plainChoice(queue: QueueState, popped: PopQueue, count: number, 
   };
 }
 
-/** A choice from the offers of an index: messages that wait, or retries of one checkpoint. */
+/** A choice from the offers of an index: messages that wait, retries that join, or those of one checkpoint. */
 export class KeyChoice implements Choice {
   readonly queue: QueueState;
   readonly #index: KeyIndex;
   readonly #rule: Rule;
   readonly #popped: () => PopQueue | undefined;
+  readonly #mayJoin: MayJoin;
   /** In the order of their choice, each with the ticket that its key had before. */
   #jobs: (readonly [job: Job, ticket: number])[] = [];
   #low = Number.POSITIVE_INFINITY;
   #high = Number.NEGATIVE_INFINITY;
 
   /** @param popped looks the queue's state up again */
-  constructor(queue: QueueState, index: KeyIndex, popped: () => PopQueue | undefined) {
+  constructor(queue: QueueState, index: KeyIndex, popped: () => PopQueue | undefined, mayJoin: MayJoin = () => false) {
+    this.#mayJoin = mayJoin;
     this.queue = queue;
     this.#index = index;
     this.#rule = index.rule;
@@ -78,16 +86,25 @@ export class KeyChoice implements Choice {
     return this.#jobs[0]?.[0].checkpoint ?? null;
   }
 
+  get retries(): Checkpoint[] {
+    const { checkpoint } = this;
+    if (checkpoint === null || !this.#mayJoin(checkpoint)) return [];
+    return this.#jobs.map(([job]) => job.checkpoint as Checkpoint).sort((a, b) => a.baseOffset - b.baseOffset);
+  }
+
   get after(): number[] {
     return this.#jobs.flatMap(([job]) => this.#index.before(job));
   }
 
   /** Whether one checkpoint could hold the offered job together with the chosen ones. */
   fits({ offset, checkpoint }: Offer): boolean {
-    return (
-      this.size === 0 ||
-      (checkpoint === this.checkpoint && Math.max(this.#high, offset) - Math.min(this.#low, offset) < MAX_SPAN)
-    );
+    if (this.size === 0) return true;
+    const isNear = Math.max(this.#high, offset) - Math.min(this.#low, offset) < MAX_SPAN;
+    return isNear && (checkpoint === this.checkpoint || this.#joins(checkpoint, this.checkpoint));
+  }
+
+  #joins(a: Checkpoint | null, b: Checkpoint | null): boolean {
+    return a !== null && b !== null && a.attempts === b.attempts && this.#mayJoin(a) && this.#mayJoin(b);
   }
 
   add(offer: Offer): void {

@@ -1,6 +1,6 @@
 import { SortedList } from '../../../base/sorted-list.ts';
 import type { QueueState } from '../../topics/state/topics.ts';
-import type { KeyChoice } from './choice.ts';
+import type { KeyChoice, MayJoin } from './choice.ts';
 import type { Job, Key } from './key.ts';
 import { byOffer, type JobFilter, type KeyIndex, type Offer } from './key-index.ts';
 
@@ -13,7 +13,11 @@ export interface Bid {
   readonly index: KeyIndex;
   readonly filter: JobFilter;
   readonly offer: Offer;
+  readonly mayJoin: MayJoin;
 }
+
+/** Its answer can have no other queue. */
+const comesAlone = ({ offer, mayJoin }: Bid): boolean => offer.checkpoint !== null && !mayJoin(offer.checkpoint);
 
 export const byBid = ({ offer: a }: Bid, { offer: b }: Bid): number => byOffer(a, b);
 
@@ -21,9 +25,9 @@ export const byBid = ({ offer: a }: Bid, { offer: b }: Bid): number => byOffer(a
  * Shares out the places of one pop: each goes to the key that then has the fewest jobs in progress, in whichever queue.
  *
  * One answer cannot hold any mix of jobs. It has a limited number of queues, the messages of a queue lie near each
- * other, and a retry comes only with others of its checkpoint. A job that does not fit is passed over, and the next pop
- * begins with it. Its place goes only to a key that has no more jobs in progress than the last one that was due a
- * place. Otherwise it stays empty: a flood, whose jobs always fit together, would get the places of all other keys.
+ * other, and they have had equal attempts. A job that does not fit is passed over, and the next pop begins with it. Its
+ * place goes only to a key that has no more jobs in progress than the last one that was due a place. Otherwise it
+ * stays empty: a flood, whose jobs always fit together, would get the places of all other keys.
  * @param bids made in this turn, at least one @returns a choice for each queue, that of the best bid first
  */
 export function chooseFairly(
@@ -34,7 +38,7 @@ export function chooseFairly(
 ): KeyChoice[] {
   const open = new SortedList(byBid);
   for (const bid of bids) open.add(bid);
-  const isRetry = open.first?.offer.checkpoint !== null;
+  const hasOneQueue = comesAlone(open.first as Bid);
   const choices = new Map<QueueState, KeyChoice>();
   const passed: (readonly [KeyIndex, Job, ticket: number])[] = [];
   const passedKeys = new Set<Key>();
@@ -53,7 +57,7 @@ export function chooseFairly(
     if (isDue) level = offer.inProgress;
     else if (offer.inProgress > level) break;
     open.delete(bid);
-    const mayOpen = choices.size === 0 || (!isRetry && offer.checkpoint === null && choices.size < maxQueues);
+    const mayOpen = choices.size === 0 || (!hasOneQueue && !comesAlone(bid) && choices.size < maxQueues);
     const choice = passedKeys.has(offer.key)
       ? undefined
       : (choices.get(queue) ?? (mayOpen ? newChoice(bid) : undefined));

@@ -15,7 +15,7 @@
  *                  order by key                            fairness
  *     looks        when no key is ready                    always, up to the queue's end (look-ahead.ts)
  *     chooses      the oldest messages of one queue        by tickets, among all queues (fair-choice.ts)
- *     retries      as for any pop                          from the front of their key's line, with `popRescueSome`
+ *     retries      as for any pop                          from the front of their key's line
  *
  * A fair group without limits for keys skips these steps while it has nothing to choose. A parked pop then takes the
  * jobs in the write group of their sends, and the index learns their keys from its answer (followTakes()).
@@ -245,8 +245,8 @@ export class KeyedPops {
 
   /** For a fair group. Call it in the turn in which the bids were made. */
   chooseFairly(group: string, bids: readonly Bid[], maxMessages: number, maxQueues: number): KeyChoice[] {
-    const newChoice = ({ queue, index }: Pick<Bid, 'queue' | 'index'>): KeyChoice =>
-      new KeyChoice(queue, index, () => this.#popped({ group, queue }));
+    const newChoice = ({ queue, index, mayJoin }: Bid): KeyChoice =>
+      new KeyChoice(queue, index, () => this.#popped({ group, queue }), mayJoin);
     return chooseFairly(bids, maxMessages, maxQueues, newChoice);
   }
 

@@ -17,15 +17,15 @@ export interface Deliver {
   readonly kind: 'deliver';
   /** At least one. */
   readonly parts: readonly Part[];
-  /** They were delivered before, and have failed or were returned. */
-  readonly isRedelivery?: boolean;
 }
 
 /** The messages of one queue. */
 export interface Part {
   readonly queue: QueueState;
-  readonly messages: Pick<PopResponse, 'checkpoint' | 'baseOffset' | 'count' | 'acked' | 'attempts' | 'rate'>;
+  readonly messages: Pick<PopResponse, 'checkpoint' | 'baseOffset' | 'count' | 'acked' | 'attempts' | 'rate' | 'looks'>;
   readonly read: ReadResult;
+  /** They were delivered before, and have failed or were returned. */
+  readonly isRedelivery?: boolean;
 }
 
 /** The state has changed, so another search may find messages. */

@@ -47,6 +47,8 @@ export const isIsolated = (attempts: number, deaths: number, limit: Limit): bool
 /** Whether the next delivery of a checkpoint is that of a suspect, provided that its consumer has died. */
 export const mayBeSuspect = ({ delivery, isHeld }: Checkpoint): boolean => isSuspect(delivery.deaths + Number(isHeld));
 
+export const oneMore = (attempts: number): number => Math.min(attempts + 1, MAX_POP_ATTEMPTS - 1);
+
 export interface Redelivery {
   readonly isSpent: false;
   /** Of the next delivery, as in a Checkpoint. */
@@ -79,7 +81,7 @@ export function nextStep(
   }
 
   const deaths = deathsAfter(delivery.deaths, isDeath, isHeld);
-  const next = wasLast ? attempts : Math.min(attempts + 1, MAX_POP_ATTEMPTS - 1);
+  const next = wasLast ? attempts : oneMore(attempts);
   return { isSpent: false, attempts: next, deaths, isIsolated: isIsolated(next, deaths, limit) };
 }
 

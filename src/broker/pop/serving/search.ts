@@ -8,6 +8,7 @@ import { countHeldByKeys, hasTrimmed, type KeyedStep, needsPreparing } from '../
 import { barriersFor, endForPop, isKeyed, isLimitedByKey, type ServedRequest } from '../by-key/pop-order.ts';
 import type { Checkpoint } from '../state/checkpoints.ts';
 import type { PopQueue, Skipped } from '../state/pop-queue.ts';
+import { dueNear, mayJoinIn, RetryChoice } from './joined-retries.ts';
 import type { Take } from './plans.ts';
 import { mayBeSuspect } from './redelivery.ts';
 import { type Reservations, WHOLE_QUEUE } from './reservations.ts';
@@ -17,8 +18,12 @@ export type PopSource = { readonly group: string; readonly queue: QueueState; re
   | { readonly step: 'take' | 'forget' | KeyedStep; readonly checkpoint: null }
   | { readonly step: 'takeAhead'; readonly checkpoint: null; readonly takes: readonly Take[] }
   | { readonly step: 'chooseFairly'; readonly checkpoint: null; readonly bids: readonly Bid[] }
-  | { readonly step: 'redeliver'; readonly checkpoint: Checkpoint }
+  | { readonly step: 'wake'; readonly checkpoint: null; readonly choices: readonly RetryChoice[] }
+  | { readonly step: 'redeliver' | 'retry'; readonly checkpoint: Checkpoint }
 );
+
+/** Messages that are visible again. Those of a `retry` may join others (joined-retries.ts). */
+export type RetrySource = PopSource & { readonly checkpoint: Checkpoint };
 
 /** What comes next among the messages of one group and topic. */
 interface Rotation {
@@ -27,9 +32,14 @@ interface Rotation {
   nextDue: number;
   /**
    * Messages that may be delivered again before new ones are served: as many as the last take had. Counting pops would
-   * not do, since a pop gets many new messages but only one retry.
+   * not do, since some retries come alone.
    */
   credit: number;
+  /**
+   * Only those that were due at this log time use the credit. Otherwise a trickle of retries would fill each pop with
+   * the few that have just become due. Infinity: none was delivered since the last take.
+   */
+  dueByMs: number;
 }
 
 /** One call of find(). */
@@ -86,7 +96,7 @@ export class PopSearch {
   find(topic: TopicState, request: ServedRequest, logTimeMs: number, withoutSuspects = false): PopSource | number {
     const { group } = request;
     const search = this.#begin(topic, request, logTimeMs, withoutSuspects);
-    const rotation = this.#rotations.get(group)?.get(topic) ?? { nextNew: 0, nextDue: 0, credit: 1 };
+    const rotation = this.#rotations.get(group)?.get(topic) ?? newRotation();
 
     let found: PopSource | null;
     if (request.perKey !== undefined) found = this.#findBids(search) ?? this.#findNew(search, rotation.nextNew);
@@ -94,8 +104,8 @@ export class PopSearch {
     else found = this.#findHighest(search, rotation);
     if (found === null) return nextLookMs(search);
 
-    if (found.checkpoint === null) rotation.nextNew = found.queue.queueId + 1;
-    else rotation.nextDue = found.queue.queueId + 1;
+    pass(rotation, found);
+    rotation.dueByMs = found.checkpoint === null ? Number.POSITIVE_INFINITY : Math.min(rotation.dueByMs, logTimeMs);
 
     const byTopic = this.#rotations.get(group) ?? new WeakMap<TopicState, Rotation>();
     byTopic.set(topic, rotation);
@@ -117,10 +127,11 @@ export class PopSearch {
   }
 
   /**
-   * The sources of new messages that may join those of the first. The caller reserves the messages of each before it
-   * asks for the next, and stops at one that it cannot use. The next pop begins there.
+   * The sources whose messages may join those of the first; of its kind, where a queue has both. The caller reserves the
+   * messages of each before it asks for the next, and stops at one that it cannot use. The next pop begins there.
    */
-  *further({ group, queue: first }: PopSource, request: ServedRequest, logTimeMs: number): Iterable<PopSource> {
+  *further(origin: PopSource, request: ServedRequest, logTimeMs: number): Iterable<PopSource> {
+    const { group, queue: first } = origin;
     const { topic } = first;
     const search = this.#begin(topic, request, logTimeMs, false);
     const rotation = this.#rotations.get(group)?.get(topic);
@@ -130,16 +141,29 @@ export class PopSearch {
     for (let i = 1; i <= length; i++) {
       const queueId = hasPriorities ? length - i : (first.queueId + i) % length;
       const queue = topic.queues[queueId] as QueueState;
-      const source = queue === first ? null : this.#newIn(search, queue);
+      const source = queue === first ? null : this.#furtherIn(search, queue, origin.checkpoint !== null);
       if (source !== null) {
-        const mayJoin = source.step === 'take' || (source.step === 'pick' && request.byKey !== undefined);
+        const { step } = source;
+        const mayJoin = step === 'take' || step === 'retry' || (step === 'pick' && request.byKey !== undefined);
         if (!mayJoin) return;
 
         yield source;
-        if (rotation !== undefined) rotation.nextNew = queue.queueId + 1;
+        if (rotation !== undefined) pass(rotation, source);
       }
       if (hasPriorities && this.#holdsUpLower(search, queue)) return;
     }
+  }
+
+  /** For the step `retry`: its job, and those that can join it. Call it in the turn in which the source was found. */
+  retriesAt(source: RetrySource, request: ServedRequest, logTimeMs: number, maxMessages: number): RetryChoice {
+    const { group, queue, checkpoint } = source;
+    const popped = this.#state.pop.queue(group, queue.topic.id, queue.queueId) as PopQueue;
+    const skipped = this.#skipped(queue, popped, this.#begin(queue.topic, request, logTimeMs, false));
+    const mayJoin = mayJoinIn(this.#state, queue, request);
+
+    const isFree = (other: Checkpoint): boolean =>
+      other.invisibleUntilMs <= logTimeMs && mayJoin(other) && !skipped.has(other.id);
+    return new RetryChoice(queue, checkpoint, dueNear(popped, checkpoint, logTimeMs), isFree, maxMessages);
   }
 
   /**
@@ -219,6 +243,14 @@ export class PopSearch {
     return this.#findNew(search, 0);
   }
 
+  #furtherIn(search: Search, queue: QueueState, prefersRetries: boolean): PopSource | null {
+    const fresh = this.#newIn(search, queue);
+    if (fresh !== null && !prefersRetries) return fresh;
+
+    const due = this.#findDue(search, 0);
+    return due?.step === 'retry' ? due : fresh;
+  }
+
   /** Whether a queue has messages that must be delivered before those of a lower priority. */
   #holdsUpLower(search: Search, queue: QueueState): boolean {
     return (
@@ -230,7 +262,8 @@ export class PopSearch {
 
   #findInRotation(search: Search, rotation: Rotation): PopSource | null {
     const due = this.#findDue(search, rotation.nextDue);
-    if (due !== null && (rotation.credit > 0 || this.#isCrowded(due))) return due;
+    const hasCredit = due !== null && rotation.credit > 0 && due.checkpoint.invisibleUntilMs <= rotation.dueByMs;
+    if (due !== null && (hasCredit || this.#isCrowded(due))) return due;
     return this.#findNew(search, rotation.nextNew) ?? due;
   }
 
@@ -278,7 +311,7 @@ export class PopSearch {
       const onlyRetries = prefersRetries && index.offer({ skipped, onlyRetries: true }) !== null;
       const filter = { skipped, onlyRetries };
       const offer = index.offer(filter);
-      if (offer !== null) bids.push({ queue, index, filter, offer });
+      if (offer !== null) bids.push({ queue, index, filter, offer, mayJoin: mayJoinIn(this.#state, queue, request) });
     }
 
     const [best] = bids.sort(byBid);
@@ -293,7 +326,7 @@ export class PopSearch {
     return index;
   }
 
-  #findDue(search: Search, first: number): PopSource | null {
+  #findDue(search: Search, first: number): RetrySource | null {
     const { request, queues, logTimeMs } = search;
     const { group, ordered } = request;
     const ofGroup = this.#state.pop.queuesOf(group);
@@ -305,7 +338,10 @@ export class PopSearch {
 
       const skipped = this.#skipped(queue, popped, search);
       const checkpoint = ordered ? popped.firstIfExpired(logTimeMs, skipped) : popped.expired(logTimeMs, skipped);
-      if (checkpoint !== null) return { group, queue, from: 0, step: 'redeliver', checkpoint };
+      if (checkpoint === null) continue;
+
+      const step = mayJoinIn(this.#state, queue, request)(checkpoint) ? 'retry' : 'redeliver';
+      return { group, queue, from: 0, step, checkpoint };
     }
     return null;
   }
@@ -485,6 +521,14 @@ export class PopSearch {
     this.#resting.clear();
     this.#rotations.clear();
   }
+}
+
+const newRotation = (): Rotation => ({ nextNew: 0, nextDue: 0, credit: 1, dueByMs: Number.POSITIVE_INFINITY });
+
+/** The next search for this kind of messages begins behind the source. */
+function pass(rotation: Rotation, { queue, checkpoint }: PopSource): void {
+  if (checkpoint === null) rotation.nextNew = queue.queueId + 1;
+  else rotation.nextDue = queue.queueId + 1;
 }
 
 const isResting = ({ resting, nowMs }: Search, { queueId }: QueueState): boolean =>

@@ -32,9 +32,17 @@ export interface DeliveryState {
   readonly sinceMs: number;
   /** Earlier deliveries whose consumer died, since the last one that reported a failure. */
   readonly deaths: number;
-  /** For a failed attempt: the position of the `popFail` entry, which has its error. Missing: none was reported. */
+  /** For a failed attempt: the position of the entry that has its error. Missing: none was reported. */
   readonly failurePosition?: number;
+  /** The token of that entry, if it is a `popRelease`. */
+  readonly failureToken?: number;
 }
+
+/**
+ * The id of the checkpoint that a `popRelease` makes for one of its jobs. An entry has more bytes than jobs, so no
+ * other checkpoint has it. It is negative, and so equals no token and no receipt.
+ */
+export const releasedId = (position: number, at: number): number => Number.MIN_SAFE_INTEGER + position + at;
 
 /** A delivery below feature level 8, where snapshots have no room for its state. */
 export const plainDelivery = (): DeliveryState => ({ phase: Phase.held, sinceMs: 0, deaths: 0 });
@@ -44,7 +52,7 @@ export const plainDelivery = (): DeliveryState => ({ phase: Phase.held, sinceMs:
  * acknowledged.
  */
 export class Checkpoint {
-  /** Token of the entry that made it (tokens.ts). */
+  /** Token of the entry that made it (tokens.ts), or from releasedId(). */
   readonly id: number;
   readonly baseOffset: number;
   readonly count: number;

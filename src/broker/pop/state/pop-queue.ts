@@ -192,6 +192,27 @@ export class PopQueue {
     return this.#byTime.after(({ invisibleUntilMs }) => invisibleUntilMs <= logTimeMs);
   }
 
+  /** The checkpoints whose invisible time is over, earliest first. */
+  *visibleAt(logTimeMs: number): Generator<Checkpoint> {
+    for (const checkpoint of this.#byTime.after(() => false)) {
+      if (checkpoint.invisibleUntilMs > logTimeMs) return;
+      yield checkpoint;
+    }
+  }
+
+  /** The checkpoints that begin less than `distance` from an offset: first those from it on, then those before it. */
+  *around(offset: number, distance: number): Generator<Checkpoint> {
+    yield* this.#between(offset, offset + distance);
+    yield* this.#between(offset - distance + 1, offset);
+  }
+
+  *#between(from: number, to: number): Generator<Checkpoint> {
+    for (const checkpoint of this.#allByOffset().after((other) => other.firstLeft() < from)) {
+      if (checkpoint.firstLeft() >= to) return;
+      yield checkpoint;
+    }
+  }
+
   /** Whether the invisible time of any checkpoint is over. */
   hasExpired(logTimeMs: number): boolean {
     return (this.#byTime.first?.invisibleUntilMs ?? Number.POSITIVE_INFINITY) <= logTimeMs;
@@ -299,12 +320,13 @@ export class PopQueue {
         const acked = words.slice(at, at + wordCount);
         at += wordCount;
 
-        const { phase, sinceMs, deaths, failurePosition } = delivery;
+        const { phase, sinceMs, deaths, failurePosition, failureToken } = delivery;
         const isPlain = phase === Phase.held && sinceMs === 0 && deaths === 0;
         const packed: PackedCheckpoint = isPlain
           ? [id, baseOffset, count, invisibleUntilMs, attempts, acked]
           : [id, baseOffset, count, invisibleUntilMs, attempts, acked, phase, sinceMs, deaths];
         if (failurePosition !== undefined) packed.push(failurePosition);
+        if (failureToken !== undefined) packed.push(failureToken);
 
         out.value(packed, 2 + packed.length + wordCount);
         if (out.shouldYield()) yield;
@@ -355,10 +377,16 @@ function unpackCheckpoint(packed: PackedCheckpoint): Checkpoint {
     sinceMs = 0,
     deaths = 0,
     failurePosition,
+    failureToken,
   ] = packed;
 
-  const delivery =
-    failurePosition === undefined ? { phase, sinceMs, deaths } : { phase, sinceMs, deaths, failurePosition };
+  const delivery = {
+    phase,
+    sinceMs,
+    deaths,
+    ...(failurePosition !== undefined && { failurePosition }),
+    ...(failureToken !== undefined && { failureToken }),
+  };
   return new Checkpoint(id, baseOffset, count, invisibleUntilMs, attempts, delivery, acked);
 }
 
@@ -375,6 +403,8 @@ type PackedCheckpoint = [
   deaths?: number,
   // From feature level 10 on.
   failurePosition?: number,
+  // From feature level 14 on.
+  failureToken?: number,
 ];
 export type PackedPopQueue = readonly [
   group: string,

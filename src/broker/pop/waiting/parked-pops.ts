@@ -106,6 +106,11 @@ export class ParkedPops {
     return lots === undefined || lots.size > maxGroups ? [] : Array.from(lots.values(), ({ pops }) => pops.keys());
   }
 
+  /** Oldest first. */
+  of(topicId: number, group: string): Iterable<OpenPop> {
+    return this.#byTopic.get(topicId)?.get(group)?.pops.keys() ?? [];
+  }
+
   grew(topicId: number): void {
     if (this.#byTopic.has(topicId)) this.#grown.add(topicId);
   }

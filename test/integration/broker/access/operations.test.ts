@@ -128,6 +128,7 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
   popAckRanges: SUB_BOTH,
   popChange: SUB_BOTH,
   popBackOff: SUB_BOTH,
+  popRelease: SUB_BOTH,
   popNotes: SUB_BOTH,
   popDeadLetter: SUB_BOTH,
   popEnd: SUB_BOTH,

@@ -169,6 +169,7 @@ const CHANGES = {
   popNotes: changes((t) => ({ ...both(t), notes: [{ ...receipt(t), id: t.id, json: '1' }] })),
   popChange: changes(delivery),
   popBackOff: changes(delivery),
+  popRelease: changes((t) => ({ ...both(t), jobs: [{ ...receipt(t), as: 'returned', invisibleMs: 0, reason: 0 }] })),
   popDeadLetter: changes(delivery),
   popRenew: changes((t) => ({ ...delivery(t), offsets: [t.sentOffset] })),
   popHeartbeat: changes(group),

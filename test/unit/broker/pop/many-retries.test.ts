@@ -34,7 +34,7 @@ test('a queue delivers up to the limit of retries, lets those messages fail too,
   expect(await broker.pop(worker, { group: 'other' })).toMatchObject({ count: 8 });
   broker.replica.passTime(HOUR_MS);
   broker.pass(1_000);
-  expect(await broker.pop(worker)).toMatchObject({ count: 1, attempts: 1 });
+  expect(await broker.pop(worker)).toMatchObject({ count: 8, attempts: 1 });
 });
 
 test.each([

@@ -304,6 +304,18 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
     request: (broker) => ({ group: 'g', topic: 'T', ...receiptOf(broker), forMs: 1 }),
     meanwhile: popAgain,
   },
+  [Op.popRelease]: {
+    prepare: popAll,
+    request: (broker) => ({
+      group: 'g',
+      topic: 'T',
+      member: 'c',
+      reasons: ['down'],
+      jobs: [{ ...receiptOf(broker), as: 'failed', invisibleMs: 1, reason: 0 }],
+    }),
+    meanwhile: popAgain,
+    says: { errors: [0] },
+  },
   [Op.popNotes]: {
     prepare: popAll,
     request: (broker) => ({

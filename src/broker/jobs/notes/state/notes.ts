@@ -1,28 +1,30 @@
-import { noteHash } from '../../../protocol/note-hash.ts';
-import type { AppliedEntry } from '../../../replica/types.ts';
-import { StateLimits } from '../../limits.ts';
-import type { PopRange } from '../../pop/state/commands.ts';
-import type { PopTable } from '../../pop/state/pop-table.ts';
-import type { MessageIdIndex } from '../../ports.ts';
-import { LevelOf } from '../../settings/state/feature-level.ts';
-import type { CommandsIn } from '../../state/command.ts';
-import type { CommandOf } from '../../state/commands.ts';
+import { noteHash } from '../../../../protocol/note-hash.ts';
+import type { AppliedEntry } from '../../../../replica/types.ts';
+import { StateLimits } from '../../../limits.ts';
+import type { PopRange } from '../../../pop/state/commands.ts';
+import type { PopTable } from '../../../pop/state/pop-table.ts';
+import type { MessageIdIndex } from '../../../ports.ts';
+import { LevelOf } from '../../../settings/state/feature-level.ts';
+import type { CommandsIn } from '../../../state/command.ts';
+import type { CommandOf } from '../../../state/commands.ts';
 import {
   type CommandHandler,
   type CommandResult,
   type PlacedReferences,
   resultOf,
   type StateTable,
-} from '../../state/state-table.ts';
-import type { TopicState, Topics } from '../../topics/state/topics.ts';
-import type { KeptResultTable } from '../kept-results/state.ts';
+} from '../../../state/state-table.ts';
+import type { TopicState, Topics } from '../../../topics/state/topics.ts';
+import type { KeptResultTable } from '../../kept-results/state.ts';
 import type { NOTE_COMMANDS } from './commands.ts';
+import type { ProgressTopics } from './progress-topics.ts';
 
 /** The parts of the broker state that the table uses. */
 interface Tables {
   readonly topics: Topics;
   readonly pop: PopTable;
   readonly keptResults: KeptResultTable;
+  readonly progressTopics: ProgressTopics;
 }
 
 type PackedRow = readonly [topicId: number, groups: readonly string[]];
@@ -75,6 +77,7 @@ export class NoteTable implements StateTable, CommandHandler<typeof NOTE_COMMAND
     const accepted = notes.filter((_, at) => !expired.includes(at));
     const hashes = accepted.map(([, , , id]) => noteHash(kind, group, id));
     this.#ids().putKeys(topicId, hashes, entry.position, entry.logTimeMs);
+    if (kind === 'progress' && accepted.length > 0) this.#tables.progressTopics.add(topicId, entry.position);
     if (kind === 'result') this.#tables.keptResults.add(accepted, expired.length > 0, entry);
     return resultOf(null, expired);
   }

@@ -1,6 +1,6 @@
-import type { NoteKind } from '../../../protocol/operations/notes.ts';
-import { LevelOf } from '../../settings/state/feature-level.ts';
-import { command, field, number, text } from '../../state/command.ts';
+import type { NoteKind } from '../../../../protocol/operations/notes.ts';
+import { LevelOf } from '../../../settings/state/feature-level.ts';
+import { command, field, number, text } from '../../../state/command.ts';
 
 /** The receipt of a job, its id, and the content of the note. */
 export type StoredNote = readonly [queueId: number, checkpoint: number, offset: number, id: string, json: string];

@@ -1,0 +1,51 @@
+import type { Clock } from '../../io/clock.ts';
+import { errorCodeOf, LedgerError } from '../../protocol/errors.ts';
+import { MAX_RELEASES, type PopReceiptFields, type ReleasedJob } from '../../protocol/operations/pops.ts';
+import { SharedRequests } from './shared-requests.ts';
+
+/** A job that has failed or is returned. */
+export interface Release extends Omit<ReleasedJob, 'reason'> {
+  /** With `failed`. */
+  readonly reason?: string;
+}
+
+interface Ports {
+  /** @returns an error number for each job */
+  ask(jobs: readonly ReleasedJob[], reasons: readonly string[]): Promise<readonly number[]>;
+  expiredError(receipt: PopReceiptFields): LedgerError;
+}
+
+/** Sends failures and returns to one broker group. */
+export class PopReleases extends SharedRequests<Release> {
+  constructor(clock: Clock, ports: Ports) {
+    // A retry's delay counts from its entry, so a failure should seldom wait here.
+    super(clock, { maxRequests: 16, newRoom, ask: (releases) => ask(ports, releases) });
+  }
+}
+
+/** A worker can have two attempts at one job, and they must not share a request. */
+function newRoom(): (release: Release) => boolean {
+  const places = new Set<string>();
+  const reasons = new Set<string>();
+  return ({ queueId, offset, reason }) => {
+    const place = `${queueId} ${offset}`;
+    if (reason !== undefined) reasons.add(reason);
+    if (places.has(place) || places.size === MAX_RELEASES.jobs || reasons.size > MAX_RELEASES.reasons) return false;
+    places.add(place);
+    return true;
+  };
+}
+
+async function ask(ports: Ports, releases: readonly Release[]): Promise<(LedgerError | null)[]> {
+  const reasons = [...new Set(releases.flatMap(({ reason }) => reason ?? []))];
+  const jobs = releases.map(
+    ({ reason, ...job }): ReleasedJob => ({ ...job, reason: reason === undefined ? 0 : reasons.indexOf(reason) }),
+  );
+
+  const errors = await ports.ask(jobs, reasons);
+  return jobs.map((job, at) => {
+    if ((errors[at] ?? 0) === 0) return null;
+    const code = errorCodeOf(errors[at] as number);
+    return code === 'RECEIPT_EXPIRED' ? ports.expiredError(job) : new LedgerError(code);
+  });
+}
