@@ -18,6 +18,7 @@ import { longBatches } from './features/long-batches.ts';
 import { longFlows } from './features/long-flows.ts';
 import { oldJobs } from './features/old-jobs.ts';
 import { order, sharedOrder } from './features/order.ts';
+import { outages } from './features/outages.ts';
 import { ownIds } from './features/own-ids.ts';
 import { postponing } from './features/postponing.ts';
 import { priorities } from './features/priorities.ts';
@@ -52,6 +53,7 @@ export const FEATURES: readonly Feature[] = [
   oldJobs,
   order,
   sharedOrder,
+  outages,
   ownIds,
   postponing,
   priorities,

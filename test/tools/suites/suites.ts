@@ -133,6 +133,7 @@ export const OTHERS = {
       ...testSeeds('test/integration/jobs/seals/order.test.ts', { first: 6, blocks: 1, perBlock: 15 }),
       ...testSeeds('test/integration/jobs/seals/limits.test.ts', { first: 5, blocks: 1, perBlock: 15 }),
       ...testSeeds('test/integration/sim/moving-keys.test.ts', { first: 4, blocks: 2, perBlock: 30 }),
+      ...testSeeds('test/integration/sim/joined-retries.test.ts', { first: 6, blocks: 1, perBlock: 30 }),
     ],
   },
   'disk-seeds': {
