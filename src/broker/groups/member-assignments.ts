@@ -50,7 +50,7 @@ export class MemberAssignments {
   of(group: GroupState, member: string): CapturedAssignment {
     const { topics, groups, tokens } = this.#state;
     const epochFloor = tokens.floor;
-    const { name, epoch } = group;
+    const { name, epoch, resetEpoch } = group;
     const mine = this.#queuesOf(group, member);
     const rows = new Float64Array(COLUMNS * mine.length);
     const topicNames = new Map<number, string>();
@@ -86,7 +86,15 @@ export class MemberAssignments {
         if (rows[row + Column.isRevoking] === 1) revoking.push({ topic, queueId });
         if (budget.shouldYield(1)) yield;
       }
-      return { group: name, member, epoch, queues, revoking, ...(epochFloor > 0 && { epochFloor }) };
+      return {
+        group: name,
+        member,
+        epoch,
+        queues,
+        revoking,
+        ...(epochFloor > 0 && { epochFloor }),
+        ...(resetEpoch > 0 && { resetEpoch }),
+      };
     }
     return { build };
   }

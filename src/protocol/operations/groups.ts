@@ -80,6 +80,8 @@ export const assignment = map({
    * messages now.
    */
   epochFloor: optional(u53),
+  /** No offset was reset after this epoch. If a member's last assignment is older, a new epoch of a queue may be a reset. */
+  resetEpoch: optional(u53),
 });
 export type Assignment = Value<typeof assignment>;
 

@@ -69,8 +69,7 @@ class QueueLedger {
 /**
  * Resets of a group's offsets while its members consume. After a confirmed reset, no ownership begins before its
  * offset, no lower offset is committed, and none above the messages delivered since. All messages from the offset on
- * are delivered again, except those that a member has handled and not committed yet (docs/guide/consumers.md). So the
- * committed offset that members know is read before a reset.
+ * are delivered again, which is checked if the reset went below the committed offset that members know.
  */
 class ResetReferee {
   readonly #queues = new Map<string, QueueLedger>();

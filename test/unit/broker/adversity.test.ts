@@ -39,6 +39,17 @@ describe('groups', () => {
     expect(broker.ask(session, Op.groupList, {}).groups).toMatchObject([{ group: 'g', lag: 0 }]);
   });
 
+  test.each([false, true])('a member learns of a reset (after a restore: %s)', (restores) => {
+    const { broker, session } = ready();
+    const assigned = () => broker.join(session, 'g', 'a@1');
+    const before = assigned();
+    expect(before).not.toHaveProperty('resetEpoch');
+
+    broker.ask(session, Op.groupResetOffset, { group: 'g', topic: 'T', queueId: 0, offset: 0 });
+    if (restores) broker.machine.restore(broker.machine.snapshot());
+    expect(assigned().resetEpoch).toBeGreaterThan(before.epoch);
+  });
+
   test('a topic that is not there yet keeps no member from the others, and is taken in when it is made', () => {
     const { broker, session } = ready();
     expect(broker.join(session, 'g', 'a@1', ['T', 'later']).queues).toHaveLength(1);

@@ -149,6 +149,7 @@ export function unpackGroup(packed: PackedGroup): GroupState {
   for (const [key, offset] of offsets) group.offsets.set(key, offset);
   for (const key of preset) group.preset.add(key);
   group.epoch = epoch;
+  group.resetEpoch = epoch;
   group.plan = { strategy, brokerZones, machineRooms };
   group.usedMs = usedMs;
   return group;

@@ -42,6 +42,11 @@ export class GroupState {
   readonly name: string;
   /** Token of the entry of the last change of members, owners or targets. */
   epoch = 0;
+  /**
+   * The epoch that the last reset of an offset began. Not part of the state: a restore takes the group's epoch, so at
+   * worst a member that has missed this epoch repeats messages.
+   */
+  resetEpoch = 0;
   /** Assignment plan that all members share. An empty group keeps the plan of its last members. */
   plan: AssignmentPlan = STICKY;
   readonly members = new Map<string, MemberState>();
@@ -527,6 +532,7 @@ export class Groups {
     const queue = group.owned.get(key);
     if (queue !== undefined && queue.owner !== '') queue.ownerEpoch = this.#tokens.of(index);
     group.epoch = this.#tokens.of(index);
+    group.resetEpoch = group.epoch;
     return null;
   }
 
