@@ -1,12 +1,15 @@
 import type { AllocateStrategy } from '../../../protocol/allocate-strategies.ts';
 import { LevelOf } from '../../settings/state/feature-level.ts';
-import { command, field, flag, number, text } from '../../state/command.ts';
+import { command, field, flag, type GroupOffset, number, text } from '../../state/command.ts';
 import type { ConfiguredQueue } from './assignment/types.ts';
 
 /** [topicId, queueId, offset, owner epoch] */
 export type QueueOffset = readonly [topicId: number, queueId: number, offset: number, epoch: number];
 /** Offset commits of one member; with an empty member name they are not fenced. */
 export type GatheredCommit = readonly [group: string, member: string, offsets: readonly QueueOffset[]];
+
+const groupOffsetsOf = ([group, , offsets]: GatheredCommit): GroupOffset[] =>
+  offsets.map(([topicId, queueId, offset]) => ({ group, topicId, queueId, offset }));
 
 /** Offsets of consumer groups. */
 export const OFFSET_COMMANDS = {
@@ -16,13 +19,7 @@ export const OFFSET_COMMANDS = {
     {
       commits: field<readonly GatheredCommit[]>(),
     },
-    {
-      work: 'running',
-      readsFrom: ({ commits }) =>
-        commits.flatMap(([group, , offsets]) =>
-          offsets.map(([topicId, queueId, offset]) => ({ group, topicId, queueId, offset })),
-        ),
-    },
+    { work: 'running', readsFrom: ({ commits }) => commits.flatMap(groupOffsetsOf) },
   ),
   /** A commit that may also move offsets back. */
   offsetRewind: command(
@@ -34,6 +31,13 @@ export const OFFSET_COMMANDS = {
       offsets: field<readonly QueueOffset[]>(),
     },
     { work: 'running', readsFrom: 'anywhere' },
+  ),
+  /** The group begins at these offsets. In a queue in which it has one, it begins there instead. */
+  offsetStart: command(
+    154,
+    LevelOf.safeStarts,
+    { group: text, offsets: field<readonly QueueOffset[]>() },
+    { work: 'running', readsFrom: ({ group, offsets }) => groupOffsetsOf([group, '', offsets]) },
   ),
   groupRelease: command(8, LevelOf.base, {
     group: text,

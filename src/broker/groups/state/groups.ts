@@ -446,6 +446,20 @@ export class Groups {
     return offsets.map((entry) => this.#commitOne(group, member, entry, mayRewind));
   }
 
+  /** Like commit(), but an offset that the group has stays: a reset may have set it since the start was proposed. */
+  start(groupName: string, starts: readonly QueueOffset[]): number[] {
+    const known = this.#byName.get(groupName)?.offsets;
+    const offsets = starts.map(
+      ([topicId, queueId, offset]): QueueOffset => [
+        topicId,
+        queueId,
+        known?.get(queueKey(topicId, queueId)) ?? offset,
+        0,
+      ],
+    );
+    return this.commit([groupName, '', offsets]);
+  }
+
   #commitOne(
     group: GroupState,
     member: string,

@@ -17,6 +17,7 @@ export function offsetCommands(
         return { error: 0, results: command.commits.flatMap((commit) => groups.commit(commit)) };
       if (command.type === 'offsetRewind')
         return { error: 0, results: groups.commit([command.group, command.member, command.offsets], true) };
+      if (command.type === 'offsetStart') return { error: 0, results: groups.start(command.group, command.offsets) };
       const results = groups.release(command.group, command.member, command.queues, index);
       if (results.includes(0)) groupChanged(command.group);
       return { error: 0, results };

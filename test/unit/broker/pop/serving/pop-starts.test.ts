@@ -52,7 +52,7 @@ test('a large start has small entries, and the pop waits for all', () => {
     expect(answer()).toBeUndefined();
     for (let index = replica.appliedIndex() + 1; index <= replica.closeGroup(); index++) {
       const command = decodeCommand(replica.entry(index).body);
-      if (command.type === 'offsetCommit') sizes.push(command.commits[0]?.[2].length);
+      if (command.type === 'offsetStart') sizes.push(command.offsets.length);
     }
     replica.commit();
   }
@@ -123,6 +123,41 @@ test('a group that is deleted after its start begins again', () => {
   pop();
   finish();
   expect(offsets([0, 1])).toEqual([0, 5]);
+});
+
+test('a start keeps the offset of a reset that entered the log just before it', () => {
+  const { leader, session, fill, pop, finish } = leaderWith(1);
+  fill([0]);
+  leader.request(session, Op.groupResetOffset, { group: 'g', topic: 'T', queueId: 0, offset: 2 });
+  const answer = pop();
+  finish();
+  expect(answer()).toMatchObject({ baseOffset: 2, count: 1 });
+});
+
+test("a stream's start keeps the offset of such a reset, too", async () => {
+  const { leader, session, fill, finish, offsets } = leaderWith(1);
+  fill([0]);
+  const member = { group: 'g', member: 'a@1', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 10_000 } as const;
+  const id = leader.request(session, Op.groupJoin, { ...member, begin: { from: 'last', timeMs: 0 } });
+  leader.replica.settle();
+  leader.request(session, Op.groupResetOffset, { group: 'g', topic: 'T', queueId: 0, offset: 2 });
+  for (let turn = 0; turn < 10; turn++) {
+    await new Promise(setImmediate);
+    finish();
+  }
+  expect(session.answers.get(id)).toMatchObject({ queues: [{ committedOffset: 2 }] });
+  expect(offsets([0])).toEqual([2]);
+});
+
+test('a start gives no history to a group whose deletion entered the log just before it', () => {
+  const { leader, session, fill, pop, finish, offsets } = leaderWith(1);
+  fill([0]);
+  leader.ask(session, Op.groupResetOffset, { group: 'g', topic: 'T', queueId: 0, offset: 2 });
+  leader.request(session, Op.groupDelete, { group: 'g', deadLetters: true });
+  const answer = pop();
+  finish();
+  expect(answer()).toEqual(EMPTY);
+  expect(offsets([0])).toEqual([5]);
 });
 
 test('a start ends when its topic is deleted, although another topic gets the name', () => {
