@@ -65,6 +65,7 @@ describe.each([
   test.each<[string, JobHandler]>([
     ['a retry', () => Promise.reject(new Error('declined'))],
     ['giveBack()', (job) => job.giveBack(HOUR_MS)],
+    ['backOff()', (job) => job.backOff(HOUR_MS)],
     ['backOff() of a key', (job) => job.backOff(HOUR_MS, { only: 'key' })],
   ])("the delay of %s counts from the end of a worker's attempt", (_, end) =>
     afterSleep(async ({ mails, sleep }) => {
