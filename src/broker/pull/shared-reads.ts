@@ -10,7 +10,7 @@ import {
 import type { TopicState } from '../topics/state/topics.ts';
 import { CACHE_BYTES, EntryCache } from './entry-cache.ts';
 import { isIntactBatchEntry } from './intact-entries.ts';
-import type { Chosen } from './pull-result.ts';
+import type { Chosen, Gathering } from './pull-result.ts';
 
 /** A larger entry is worth a read of its own. */
 const MAX_ENTRY_BYTES = 16 * 1024;
@@ -66,30 +66,40 @@ export class SharedReads {
     this.#reader = reader;
   }
 
-  /**
-   * Continues `entries`, which has those of the first batches, as far as the cache allows.
-   * @returns whether it has all now
-   */
-  addCached(chosen: readonly Chosen[], entries: Uint8Array[]): boolean {
-    for (let next = chosen[entries.length]; next !== undefined; next = chosen[entries.length]) {
-      const entry = this.#cache.find(next.position, next.sizeBytes);
-      if (entry === null) return false;
-      entries.push(entry);
-    }
-    return true;
+  /** Number of batches at the head of `chosen` that need no read. */
+  countCached(chosen: readonly Chosen[]): number {
+    const missing = chosen.findIndex(({ position, sizeBytes }) => !this.#cache.has(position, sizeBytes));
+    return missing < 0 ? chosen.length : missing;
   }
 
-  /** Completes `entries`. Call it in a cold slot. @throws LedgerError REPAIRING, OFFSET_OUT_OF_RANGE */
-  async addRest(topic: TopicState, chosen: readonly Chosen[], entries: Uint8Array[]): Promise<Uint8Array[]> {
-    while (!this.addCached(chosen, entries)) {
-      const { position, sizeBytes } = chosen[entries.length] as Chosen;
-      const span = this.#spanFrom(topic, chosen, entries.length);
-      const other = [...this.#running.keys()].find((running) => overlap(running, span));
-      if (other !== undefined) await this.#running.get(other);
-      else if (sizeBytes > SPAN_BYTES) entries.push(await this.#reader.entry(position, sizeBytes));
-      else await this.#read(span, chosen, entries);
+  /**
+   * Adds the batches from the index `first` on, as far as the cache has them.
+   * @returns the index of the first that is missing
+   */
+  addCached(chosen: readonly Chosen[], first: number, gathering: Gathering): number {
+    for (let i = first; i < chosen.length; i++) {
+      const choice = chosen[i] as Chosen;
+      const entry = this.#cache.find(choice.position, choice.sizeBytes);
+      if (entry === null) return i;
+      gathering.add(choice, entry);
     }
-    return entries;
+    return chosen.length;
+  }
+
+  /** Call it in a cold slot. @throws LedgerError REPAIRING, OFFSET_OUT_OF_RANGE */
+  async addAll(topic: TopicState, chosen: readonly Chosen[], gathering: Gathering): Promise<void> {
+    for (let i = this.addCached(chosen, 0, gathering); i < chosen.length; i = this.addCached(chosen, i, gathering)) {
+      const choice = chosen[i] as Chosen;
+      const span = this.#spanFrom(topic, chosen, i);
+      const other = [...this.#running.keys()].find((running) => overlap(running, span));
+
+      if (other !== undefined) await this.#running.get(other);
+      else if (choice.sizeBytes <= SPAN_BYTES) i = await this.#read(span, chosen, i, gathering);
+      else {
+        gathering.add(choice, await this.#reader.entry(choice.position, choice.sizeBytes));
+        i++;
+      }
+    }
   }
 
   #spanFrom({ id: topicId, queues }: TopicState, chosen: readonly Chosen[], first: number): Span {
@@ -102,7 +112,7 @@ export class SharedReads {
       // A reader that skips batches of this queue will skip those of the others, too.
       if (gapBytes < 0 || gapBytes > (next.baseOffset === last.baseOffset + last.count ? wideGapBytes : GAP_BYTES.min))
         break;
-      if (this.#cache.find(next.position, next.sizeBytes) !== null) break;
+      if (this.#cache.has(next.position, next.sizeBytes)) break;
       // The next span then begins with `last`. A gap between the two would cost each other queue a read.
       if (endOf(next) - from > SPAN_BYTES) return { topicId, from, to: i > first + 1 ? last.position : endOf(last) };
       last = next;
@@ -110,8 +120,11 @@ export class SharedReads {
     return { topicId, from, to: endOf(last) };
   }
 
-  /** Adds the entries that lie in the span: at least one. A read ends early at the end of a segment. */
-  async #read(span: Span, chosen: readonly Chosen[], entries: Uint8Array[]): Promise<void> {
+  /**
+   * Adds the batches that lie in the span: at least one. A read ends early at the end of a segment.
+   * @returns the index of the next batch
+   */
+  async #read(span: Span, chosen: readonly Chosen[], first: number, gathering: Gathering): Promise<number> {
     const { from, to } = span;
     const buffer = this.#idleBuffers.pop() ?? new Uint8Array(SPAN_BYTES);
     const { promise, resolve } = Promise.withResolvers<void>();
@@ -119,15 +132,18 @@ export class SharedReads {
     try {
       const bytes = await this.#reader.readInto(buffer.subarray(0, to - from), from);
       this.#keep(span, bytes);
+
       const isRead = (next: Chosen | undefined): boolean =>
         next !== undefined && next.position >= from && endOf(next) <= from + bytes.length;
+      let i = first;
       do {
-        const { position, sizeBytes } = chosen[entries.length] as Chosen;
+        const choice = chosen[i] as Chosen;
+        const { position, sizeBytes } = choice;
         const at = position - from;
-        entries.push(
-          this.#cache.find(position, sizeBytes) ?? this.#reader.verified(bytes.slice(at, at + sizeBytes), position),
-        );
-      } while (isRead(chosen[entries.length]));
+        const cached = this.#cache.find(position, sizeBytes);
+        gathering.add(choice, cached ?? this.#reader.verified(bytes.slice(at, at + sizeBytes), position));
+      } while (isRead(chosen[++i]));
+      return i;
     } finally {
       this.#idleBuffers.push(buffer);
       this.#running.delete(span);
@@ -144,8 +160,7 @@ export class SharedReads {
       else if (magic !== ENTRY_MAGIC || sizeBytes < ENTRY_HEADER_BYTES) at = alignUp(from + at + 1, BLOCK_BYTES) - from;
       else {
         const isWanted = sizeBytes <= MAX_ENTRY_BYTES && readU32(bytes, at + Entry.topicId) === topicId;
-        const entry =
-          isWanted && this.#cache.find(from + at, sizeBytes) === null ? bytes.subarray(at, at + sizeBytes) : null;
+        const entry = isWanted && !this.#cache.has(from + at, sizeBytes) ? bytes.subarray(at, at + sizeBytes) : null;
         if (entry !== null && isIntactBatchEntry(entry, from + at)) this.#cache.add(from + at, entry);
         at += sizeBytes;
       }
