@@ -19,6 +19,16 @@ type Resume = (pop: OpenPop, hasBudget: boolean) => void;
 type Wanted = (pop: OpenPop) => boolean;
 const ALL: Wanted = () => true;
 
+/**
+ * An idle worker pops again as soon as its long wait is over. Workers that have started together would do so together
+ * for ever, and delay the jobs of all others each time. So these waits end `apartMs` apart. The greatest delay is well
+ * below the time that a client allows for the answer.
+ */
+export const IDLE_WAITS = { fromMs: 5_000, apartMs: 1, maxDelayMs: 1_000 } as const;
+
+const isOfIdleWorker = ({ request, arrivedMs, endMs }: OpenPop): boolean =>
+  request.consumer?.kind === 'handler' && endMs - arrivedMs >= IDLE_WAITS.fromMs;
+
 class Alarm implements Deadline {
   readonly #due: () => void;
   dueMs = 0;
@@ -55,6 +65,8 @@ export class ParkedPops {
   readonly #dueGroups = new Map<ParkingLot, Wanted>();
   readonly #dueTopics = new Set<number>();
   #waking = false;
+  /** Monotonic ms at which the wait of another idle worker may end. */
+  #nextIdleEndMs = 0;
 
   constructor(context: BrokerContext, resume: Resume) {
     this.#context = context;
@@ -74,7 +86,13 @@ export class ParkedPops {
     const leftMs = pop.endMs - clock.monotonicMs();
     if (leftMs <= 0 || this.#size >= limits.maxWaiters) return false;
     const { group } = pop.request;
-    const end = new Alarm(() => this.release(pop) && this.#resume(pop, false));
+    let maySpread = isOfIdleWorker(pop);
+    const end = new Alarm(() => {
+      const delayMs = maySpread ? this.#takeIdleEnd() : 0;
+      maySpread = false;
+      if (delayMs > 0) deadlines.set(end, delayMs);
+      else if (this.release(pop)) this.#resume(pop, false);
+    });
     pop.become('parked');
     pop.topicId = topic.id;
     this.#lotOf(topic.id, group).pops.set(pop, end);
@@ -83,6 +101,14 @@ export class ParkedPops {
     // The time also counts for equal pops, which are not tried and may wait longer than this one.
     if (visibleInMs < limits.maxPullWaitMs) this.#visibleIn(topic, group, visibleInMs);
     return true;
+  }
+
+  /** @returns ms until the wait of an idle worker ends, whose time is over now */
+  #takeIdleEnd(): number {
+    const nowMs = this.#context.clock.monotonicMs();
+    const delayMs = Math.max(0, this.#nextIdleEndMs - nowMs) % IDLE_WAITS.maxDelayMs;
+    this.#nextIdleEndMs = nowMs + delayMs + IDLE_WAITS.apartMs;
+    return delayMs;
   }
 
   #lotOf(topicId: number, group: string): ParkingLot {

@@ -3,7 +3,7 @@ import type { BrokerContext } from '../../../../../src/broker/context.ts';
 import { Deadlines } from '../../../../../src/broker/deadlines.ts';
 import { DEFAULT_BROKER_LIMITS } from '../../../../../src/broker/limits.ts';
 import { OpenPop } from '../../../../../src/broker/pop/waiting/open-pop.ts';
-import { ParkedPops } from '../../../../../src/broker/pop/waiting/parked-pops.ts';
+import { IDLE_WAITS, ParkedPops } from '../../../../../src/broker/pop/waiting/parked-pops.ts';
 import type { TopicState } from '../../../../../src/broker/topics/state/topics.ts';
 import type { PopRequest } from '../../../../../src/protocol/operations/pops.ts';
 import { countingScheduler } from '../../../../tools/support/counting-scheduler.ts';
@@ -38,8 +38,8 @@ function fruitless(visibleInMs: number) {
     woken.push(waiter);
     waiters.park(waiter, { id: waiter.topicId } as TopicState, visibleInMs);
   });
-  const hold = (id: number, group: string, waitMs: number): OpenPop => {
-    const request = { group, queueId: -1, ordered: false } as PopRequest;
+  const hold = (id: number, group: string, waitMs: number, kind = 'manual'): OpenPop => {
+    const request = { group, queueId: -1, ordered: false, consumer: { kind } } as PopRequest;
     const waiter = new OpenPop(new FakeSession(), 1, request, clock.monotonicMs(), clock.monotonicMs() + waitMs);
     waiters.park(waiter, { id } as TopicState, Number.POSITIVE_INFINITY);
     return waiter;
@@ -70,4 +70,23 @@ test('a pop is woken when messages become visible, although the equal pop that l
   waiters.release(woken[0] as OpenPop);
   clock.advance(5_000);
   expect(woken.includes(patient)).toBe(true);
+});
+
+test.each([
+  { kind: 'handler', waitMs: 15_000, pops: 300, mostAtOnce: 1 },
+  { kind: 'handler', waitMs: 15_000, pops: 3_000, mostAtOnce: 3 },
+  { kind: 'handler', waitMs: 100, pops: 300, mostAtOnce: 300 },
+  { kind: 'manual', waitMs: 15_000, pops: 300, mostAtOnce: 300 },
+])('of $pops waits of $waitMs ms by $kind consumers, $mostAtOnce end at once', ({ kind, waitMs, pops, mostAtOnce }) => {
+  const { clock, woken, hold } = fruitless(Number.POSITIVE_INFINITY);
+  for (let id = 1; id <= pops; id++) hold(id, 'g', waitMs, kind);
+  clock.advance(waitMs - 1);
+  expect(woken).toEqual([]);
+
+  const ended = Array.from({ length: IDLE_WAITS.maxDelayMs }, () => {
+    clock.advance(1);
+    return woken.splice(0).length;
+  });
+  expect(Math.max(...ended)).toBe(mostAtOnce);
+  expect(ended.reduce((sum, count) => sum + count)).toBe(pops);
 });
