@@ -210,7 +210,7 @@ async function sendInSteps(
     else {
       bytes = 0;
       await new Promise<void>((resolve) => response.write(part, () => resolve()));
-      if (scheduler.shouldYield()) await scheduler.pause('background');
+      if (scheduler.shouldYield()) await scheduler.pause('monitoring');
     }
   }
   response.end();

@@ -3,9 +3,9 @@ import type { Budget, Task } from '../base/task.ts';
 /**
  * In the order in which waiting tasks get the budget of a turn. Each priority gets a short slice of every turn, so none
  * starves. `apply` includes the answers that applied entries cause: as one key among thousands of connections, they
- * would fall behind the requests.
+ * would fall behind the requests. `monitoring` is background work that only reports, and so may rest between its slices.
  */
-export const PRIORITIES = ['apply', 'request', 'background'] as const;
+export const PRIORITIES = ['apply', 'request', 'background', 'monitoring'] as const;
 export type Priority = (typeof PRIORITIES)[number];
 
 export interface TaskOptions {

@@ -5,13 +5,17 @@ import { PRIORITIES, type Priority, type Scheduler, type TaskOptions } from './s
 /** The budget of one turn. */
 export const TURN_MS = 8;
 /** What waiting work gets in a turn whose budget others have used up. Acknowledgements wait for `apply`. */
-const SLICE_MS: Readonly<Record<Priority, number>> = { apply: 3, request: 1, background: 1 };
+const SLICE_MS: Readonly<Record<Priority, number>> = { apply: 3, request: 1, background: 1, monitoring: 1 };
 /**
  * Background work gets as much of a turn as the other work has taken, and at least this. A job needs several turns, and
  * on a broker with time to spare it would wait for the whole budget in each. On a busy one, snapshots and retention
  * still get their share.
  */
 const SHORTEST_BACKGROUND_MS = 0.3;
+
+const WITHOUT_MONITORING = PRIORITIES.filter((priority) => priority !== 'monitoring');
+
+const isBackground = (priority: Priority): boolean => priority === 'background' || priority === 'monitoring';
 
 /** Measures work: by the clock in Node, by counting in the simulator and in tests. */
 export interface Stopwatch {
@@ -47,11 +51,13 @@ export class TurnScheduler implements Scheduler {
     apply: new Map(),
     request: new Map(),
     background: new Map(),
+    monitoring: new Map(),
   };
   readonly #paused: Readonly<Record<Priority, Set<() => void>>> = {
     apply: new Set(),
     request: new Set(),
     background: new Set(),
+    monitoring: new Set(),
   };
   #atEnd: (() => void)[] = [];
   #isOpen = false;
@@ -64,6 +70,10 @@ export class TurnScheduler implements Scheduler {
   #waitingSinceMs: number | null = null;
   /** End of the budget for the work that runs now; null until someone asks for it. */
   #endsAtMs: number | null = null;
+  /** The priorities whose waiting work may run: all, unless monitoring rests. */
+  #awake: readonly Priority[] = PRIORITIES;
+  /** Rests since monitoring last had no work. */
+  #rests = 0;
 
   constructor(clock: Pick<Clock, 'defer'>, stopwatch: Stopwatch) {
     this.#clock = clock;
@@ -108,6 +118,15 @@ export class TurnScheduler implements Scheduler {
     return false;
   }
 
+  /**
+   * Asked at the end of a turn that has left work of monitoring.
+   * @param _rests so far, since it last had none
+   * @returns whether it rests until `_wake` is called
+   */
+  protected restsMonitoring(_rests: number, _wake: () => void): boolean {
+    return false;
+  }
+
   #open(): void {
     if (this.#isOpen) return;
     this.#isOpen = true;
@@ -125,10 +144,10 @@ export class TurnScheduler implements Scheduler {
   readonly #work = (): void => {
     this.#callAtEnd();
     if (!this.#hasWaitingWork() || this.holdsTasksBack()) return;
-    for (const priority of PRIORITIES) this.#runTasks(priority);
+    for (const priority of this.#awake) this.#runTasks(priority);
 
     // The resumed loops continue together after this call, so they share the slice of the most urgent one.
-    const [resumed] = PRIORITIES.filter((priority) => this.#resumeOne(priority));
+    const [resumed] = this.#awake.filter((priority) => this.#resumeOne(priority));
     if (resumed !== undefined) this.#endsAtMs = this.#sliceEndMs(resumed);
   };
 
@@ -136,9 +155,22 @@ export class TurnScheduler implements Scheduler {
     this.#callAtEnd();
     this.#isOpen = false;
     this.#endsAtMs = null;
+    if (this.#awake === PRIORITIES) this.#offerRest();
+
     const hasWaitingWork = this.#hasWaitingWork();
     this.#waitingSinceMs = hasWaitingWork ? this.#stopwatch.nowMs() : null;
     if (this.#atEnd.length > 0 || hasWaitingWork) this.#open();
+  };
+
+  #offerRest(): void {
+    if (!this.#waits('monitoring')) this.#rests = 0;
+    else if (this.restsMonitoring(this.#rests++, this.#wake)) this.#awake = WITHOUT_MONITORING;
+  }
+
+  readonly #wake = (): void => {
+    this.#awake = PRIORITIES;
+    this.#waitingSinceMs ??= this.#stopwatch.nowMs();
+    this.#open();
   };
 
   #callAtEnd(): void {
@@ -149,16 +181,19 @@ export class TurnScheduler implements Scheduler {
   }
 
   #hasWaitingWork(): boolean {
-    for (const priority of PRIORITIES)
-      if (this.#queues[priority].size > 0 || this.#paused[priority].size > 0) return true;
+    for (const priority of this.#awake) if (this.#waits(priority)) return true;
     return false;
+  }
+
+  #waits(priority: Priority): boolean {
+    return this.#queues[priority].size > 0 || this.#paused[priority].size > 0;
   }
 
   #sliceEndMs(priority: Priority): number {
     if (this.#endsAtMs === null) this.#beginBudget();
     const nowMs = this.#stopwatch.nowMs();
     const sliceMs = Math.max(this.#beganAtMs + TURN_MS - nowMs, SLICE_MS[priority]);
-    if (priority !== 'background') return nowMs + sliceMs;
+    if (!isBackground(priority)) return nowMs + sliceMs;
 
     // Much work never asks for budget, such as a follower's verification of what it receives.
     const usedMs = nowMs - (this.#waitingSinceMs ?? this.#beganAtMs);
@@ -168,7 +203,7 @@ export class TurnScheduler implements Scheduler {
   /** Runs a task's first step inside its caller, which then continues with its own budget. */
   #begin(priority: Priority, key: object | number, queue: TaskQueue): void {
     const endsAtMs = this.#endsAtMs as number;
-    if (priority === 'background') this.#endsAtMs = Math.min(endsAtMs, this.#sliceEndMs(priority));
+    if (isBackground(priority)) this.#endsAtMs = Math.min(endsAtMs, this.#sliceEndMs(priority));
     try {
       this.#step(this.#queues[priority], key, queue);
     } finally {

@@ -119,7 +119,7 @@ export class MetricsRegistry {
     const text =
       scheduler === undefined
         ? atOnce(this.#text(NO_LIMIT))
-        : await scheduler.run(this.#text(scheduler), { priority: 'background' });
+        : await scheduler.run(this.#text(scheduler), { priority: 'monitoring' });
     return [...text, Buffer.from(await ofProcess)];
   }
 

@@ -2,11 +2,19 @@ import { subscribe } from 'node:diagnostics_channel';
 import { performance } from 'node:perf_hooks';
 import { type Stopwatch, TurnScheduler } from '../turn-scheduler.ts';
 import { NodeClock } from './clock.ts';
+import { realTimers } from './real-time.ts';
 
 /** Reading the clock costs as much as several cheap rows. */
 const ROWS_PER_READING = 64;
 /** Longest time for which tasks wait while connections are accepted. */
 const MAX_ACCEPTING_MS = 4;
+/**
+ * Monitoring rests for this time after each slice. A scrape of 1,000 job queues would otherwise take a whole core for a
+ * tenth of a second, and every turn of every job meanwhile would wait for a slice.
+ */
+const REST_MS = 1;
+/** Longer work then goes on without rests, so that the largest scrapes end before Prometheus gives up. */
+export const MAX_RESTS = 800;
 /** Node publishes each accepted TCP connection here. */
 const ACCEPTED = 'net.server.socket';
 
@@ -53,6 +61,12 @@ export class NodeScheduler extends TurnScheduler {
 
   constructor() {
     super(new NodeClock(), new ClockStopwatch());
+  }
+
+  protected override restsMonitoring(rests: number, wake: () => void): boolean {
+    if (rests >= MAX_RESTS) return false;
+    realTimers.setTimer(REST_MS, wake);
+    return true;
   }
 
   protected override holdsTasksBack(): boolean {

@@ -39,13 +39,13 @@ export async function consumerLags(
   const lags: TopicLag[] = [];
   let lookups = 0;
   for (const group of state.groups.all()) {
-    if (scheduler.shouldYield()) await scheduler.pause('background');
-    const keys = await scheduler.run(queueKeysOf(group, state, scheduler), { priority: 'background' });
+    if (scheduler.shouldYield()) await scheduler.pause('monitoring');
+    const keys = await scheduler.run(queueKeysOf(group, state, scheduler), { priority: 'monitoring' });
     let sum = null as TopicLag | null;
     for (let at = 0; at < keys.length; at++) {
       const key = keys[at] as number;
       if (scheduler.shouldYield(lagCostOf(state.pop.queuesOf(group.name)?.get(key))))
-        await scheduler.pause('background');
+        await scheduler.pause('monitoring');
       const queue = state.topics.queue(topicIdOf(key), queueIdOf(key));
       if (queue === undefined) continue;
       if (sum?.topic !== queue.topic.name) {

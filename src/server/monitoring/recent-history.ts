@@ -79,7 +79,7 @@ export class RecentHistory implements HistorySource {
 
   /** Notes the present values, in several turns of the event loop if there are many. */
   note(state: BrokerStateMachine): Promise<void> {
-    return this.#scheduler.run(this.#note(state), { priority: 'background' });
+    return this.#scheduler.run(this.#note(state), { priority: 'monitoring' });
   }
 
   *#note(state: BrokerStateMachine): Task {

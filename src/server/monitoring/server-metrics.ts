@@ -76,14 +76,14 @@ export class ServerMetrics {
   async scrape(): Promise<readonly Uint8Array[]> {
     this.broker.forgetDeleted();
     // With 10,000 topics, that step and the first one of the lags are too long for one turn.
-    await this.#io.scheduler.pause('background');
+    await this.#io.scheduler.pause('monitoring');
     await this.#ask('lags', LAGS_WAIT_MS, () => this.#askLags());
     // The query may have been started while this replica was still the leader.
     if (this.#view?.broker?.ready !== true) this.#sampled.lags = [];
     this.#sampled.flows = await this.#io.scheduler.run(
       addFlows(this.#sampled.flows, this.#sampled.lags, this.#io.scheduler),
       {
-        priority: 'background',
+        priority: 'monitoring',
       },
     );
     await this.#ask('space', DISK_SPACE_WAIT_MS, () => this.#askSpace());

@@ -4,14 +4,16 @@ import { type AddressInfo, connect, createServer } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import type { Task } from '../../../src/base/task.ts';
-import { NodeScheduler } from '../../../src/io/node/scheduler.ts';
+import { realTimers } from '../../../src/io/node/real-time.ts';
+import { MAX_RESTS, NodeScheduler } from '../../../src/io/node/scheduler.ts';
+import type { Priority } from '../../../src/io/scheduler.ts';
 import { TURN_MS } from '../../../src/io/turn-scheduler.ts';
 
 /**
  * A scheduler with an endless task whose steps each take a turn. Time passes only by that work, and when the test says
  * so.
  */
-function busy() {
+function busy(priority: Priority = 'background') {
   const seen = { nowMs: 0, steps: 0 };
   const now = vi.spyOn(performance, 'now').mockImplementation(() => seen.nowMs);
   const stop = new AbortController();
@@ -26,7 +28,7 @@ function busy() {
     }
   }
   const scheduler = new NodeScheduler();
-  scheduler.spawn(work(), { priority: 'background', signal: stop.signal });
+  scheduler.spawn(work(), { priority, signal: stop.signal });
   return { scheduler, seen };
 }
 
@@ -60,4 +62,47 @@ test('waiting connections are accepted without a step of long work between each 
   for (let i = 0; i < count; i++) connect((server.address() as AddressInfo).port, '127.0.0.1').on('error', () => {});
   await accepted;
   expect(new Set(stepsAtAccept).size).toBeLessThan(count / 2);
+});
+
+/** @returns the function that ends the present rest of monitoring, and waits for a turn */
+function manualRests(): () => Promise<void> {
+  const wakes: (() => void)[] = [];
+  const timers = vi.spyOn(realTimers, 'setTimer').mockImplementation((_, wake) => ({ at: wakes.push(wake) }));
+  onTestFinished(() => timers.mockRestore());
+  return () => {
+    wakes.shift()?.();
+    return nextTurn();
+  };
+}
+
+test('monitoring rests after each slice, also in the turns of other work, which goes on', async () => {
+  const endRest = manualRests();
+  const { scheduler, seen } = busy('monitoring');
+  await nextTurn();
+  const before = seen.steps;
+
+  for (let turn = 0; turn < 5; turn++) await scheduler.pause('background').then(() => nextTurn());
+  expect(seen.steps).toBe(before);
+
+  await endRest();
+  await nextTurn();
+  expect(seen.steps).toBe(before + 1);
+});
+
+test('long monitoring stops resting, and the next one rests again', async () => {
+  const endRest = manualRests();
+  const scheduler = new NodeScheduler();
+  const furtherSlices = async (rests: number): Promise<number> => {
+    let slices = 0;
+    const work = async (): Promise<void> => {
+      for (; slices < rests + 5; slices++) await scheduler.pause('monitoring');
+    };
+    void work();
+    await nextTurn();
+    for (let rest = 0; rest < rests; rest++) await endRest();
+    for (let turn = 0; turn < 10; turn++) await nextTurn();
+    return slices - rests;
+  };
+
+  expect([await furtherSlices(MAX_RESTS), await furtherSlices(2)]).toEqual([5, 1]);
 });
