@@ -77,7 +77,7 @@ scenario('a finish that is refused takes no job', async ({ videos, http, take, r
     [lineOf(changed({ brokerName: 'unknown' })), '1', 410],
   ] as const) {
     expect((await http.call(line, body)).status).toBe(status);
-    const [next] = await take('', 1);
+    const [next] = await take();
     expect(next).toMatchObject({ body: 'job 1', attempt: 1 });
     await report(next, 'return');
   }
