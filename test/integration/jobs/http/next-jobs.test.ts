@@ -1,9 +1,10 @@
 /** A finish that takes the next jobs. */
-import { expect, vi } from 'vitest';
+import { expect } from 'vitest';
 import { formatReceipt, parseReceipt } from '../../../../src/gateway/http-jobs/workers/receipt.ts';
-import { LogCounts } from '../../../../src/log/log-counts.ts';
 import { read, type TakenJob } from '../../../tools/support/http-jobs.ts';
 import { SPREAD, scenario } from './scene.ts';
+
+const ROUND_TRIP_MS = 200;
 
 const lineOf = (job: TakenJob | undefined, count = 1): string =>
   `POST videos/attempts/${job?.receipt}/finish?take=${count}`;
@@ -16,20 +17,20 @@ for (const [kind, options, settings] of [
   ['a job with a result', { keepResult: true }, null],
   ['a job of the same key', { orderingKey: 'k' }, { order: 'key' }],
 ] as const)
-  scenario(`${kind} costs one request and one write group`, async ({ videos, admin, http, take, sleep }) => {
-    await videos.addMany(jobsOf(12, options));
+  scenario(`${kind} costs one round trip to its leader`, async (scene) => {
+    const { videos, admin, http, take, nowMs, setRoundTrip } = scene;
+    await videos.addMany(jobsOf(6, options));
     if (settings !== null) await admin.setGroupSettings('videos', settings);
-    let [job] = await take();
-    [job] = (await http.call(lineOf(job), 0)).json.jobs;
-    await sleep(100);
+    await http.call(`POST videos/attempts/${(await take())[0]?.receipt}/finish`, 0);
+    setRoundTrip('a', ROUND_TRIP_MS);
 
-    using writes = vi.spyOn(LogCounts.prototype, 'wrote');
-    for (let at = 2; at < 12; at++) {
+    let [job] = await take();
+    for (let at = 2; at < 6; at++) {
+      const beganMs = nowMs();
       [job] = (await http.call(lineOf(job), 0)).json.jobs;
       expect(job).toMatchObject({ body: `job ${at}`, attempt: 1 });
+      expect(nowMs() - beganMs).toBeLessThan(2 * ROUND_TRIP_MS);
     }
-    // The simulator sometimes parts two frames of one write. Two requests for each job would need 20 groups.
-    expect(writes.mock.calls.reduce((sum, [, groups]) => sum + groups, 0)).toBeLessThan(15);
   });
 
 scenario('the next jobs get the options of the take, and none is awaited', async ({ videos, http, take, nowMs }) => {

@@ -22,7 +22,13 @@ async function sceneOf(cluster: Cluster, topic: object) {
   /** At another broker than the take. @returns the status */
   const report = async (job: TakenJob | undefined, verb: string, body?: unknown): Promise<number> =>
     (await other.call(`POST videos/attempts/${job?.receipt}/${verb}`, body)).status;
-  return { ...cluster, app, admin, videos, http, take, report };
+  /** From then on, a take reads the progress of its jobs, in a second round trip. */
+  const useProgress = async (): Promise<void> => {
+    await videos.add('with progress');
+    const [job] = await take();
+    expect([await report(job, 'renew', 1), await report(job, 'finish')]).toEqual([204, 204]);
+  };
+  return { ...cluster, app, admin, videos, http, take, report, useProgress };
 }
 
 /** A test with three broker groups, and the topic `videos`, which is in the first unless it is SPREAD. */

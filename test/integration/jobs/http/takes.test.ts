@@ -39,8 +39,8 @@ scenario('takes whose clients have left use no rate, and others go on', async ({
 
 scenario(
   'a job on its way to a client that leaves is returned',
-  async ({ videos, http, take, report, sleep, setRoundTrip }) => {
-    await take();
+  async ({ videos, http, take, report, sleep, setRoundTrip, useProgress }) => {
+    await useProgress();
     setRoundTrip('a', 200);
     for (const afterMs of [50, 150, 300]) {
       await videos.add('x');
@@ -67,8 +67,8 @@ scenario('a stopping broker ends its takes although their leader is silent', asy
 
 scenario(
   'a job whose answer has waited for a leader is reserved anew',
-  async ({ videos, take, sleep, kill, start, setRoundTrip }) => {
-    await take();
+  async ({ videos, take, sleep, kill, start, setRoundTrip, useProgress }) => {
+    await useProgress();
     await videos.add('x');
     setRoundTrip('a', 200);
     const taken = take('invisibleMs=15s');
