@@ -1,37 +1,54 @@
 import { assert } from '../../base/assert.ts';
-import { errorCodeOf, LedgerError } from '../../protocol/errors.ts';
+import { ERRORS, errorCodeOf, LedgerError } from '../../protocol/errors.ts';
 import { parseMessageId } from '../../protocol/message-id.ts';
-import { ReplicationMode, type SendResult } from '../../protocol/operations/send.ts';
+import { MAX_SEND_PARTS, ReplicationMode, type SendResult } from '../../protocol/operations/send.ts';
 import type { SendOp } from '../../protocol/operations.ts';
 import { BatchFlag } from '../../protocol/record-batch.ts';
-import { type BatchMessage, encodeBatch } from '../../protocol/record-batch-encoder.ts';
+import { type BatchMessage, batchedSizeBound, encodeBatch } from '../../protocol/record-batch-encoder.ts';
 import { type ClientCore, isRetried } from '../client-core.ts';
 import type { MessageQueue } from '../message-queue.ts';
+import { endOf, offsetsOfCopies } from './stored-copies.ts';
 
 /** A copy waits through an election, as a send does. */
 export const COPY_TIMEOUT_MS = 30_000;
 const RETRY_MS = 200;
 /** A broker remembers the results of so many batches of a producer in a queue. */
-const MAX_PARTS = 8;
-/** A larger copy gets a frame of its own. */
-const MAX_SHARED_BYTES = 64 * 1024;
+const REMEMBERED_PARTS = 8;
+/** The copies of one request. A larger copy is sent alone. */
+const MAX_REQUEST_BYTES = 512 * 1024;
+const FORGOTTEN = ERRORS.DUPLICATE_FORGOTTEN.number;
 
 /** A message that keeps its id when it is stored again. */
 export interface Copy {
   readonly msgId: string;
   readonly message: BatchMessage;
   readonly deliverAtMs?: number | undefined;
+  /** Makes a broker refuse the copy once the keys of that route move. */
+  readonly routeVersion?: number | undefined;
 }
 
-/** With `routeVersion`, a broker refuses the copy once the keys of that route move. */
+/** The queue for a copy, and the route that has chosen it for an ordering key. */
 export interface CopyTarget extends MessageQueue {
   readonly routeVersion?: number;
 }
 
+/** The batches of one epoch in one queue. */
 interface Sequence {
-  epoch: number;
+  readonly epoch: number;
+  /** The first batch without a result. */
   next: number;
+  /** The batches before this one were sent, and may be stored. */
+  sent: number;
+  /** No batch from `next` on lies before this offset. */
+  searchFrom: number;
+  /** Batches in the next request of sendMany(). A refusal wastes those behind it, so it makes the requests small. */
+  width: number;
 }
+
+const newSequence = (epoch: number, width: number): Sequence => ({ epoch, next: 0, sent: 0, searchFrom: 0, width });
+
+export const queueNameOf = ({ topic, brokerName, queueId }: MessageQueue): string =>
+  `${topic}/${brokerName}/${queueId}`;
 
 /**
  * Stores copies of messages, each as a batch of its own. The batches have the sequences of one producer, so that an
@@ -62,43 +79,77 @@ export class CopySender {
    * @returns the results of those that were stored or dropped, at least one
    * @throws LedgerError that refuses the first copy
    */
-  async send(op: SendOp, queue: CopyTarget, copies: readonly Copy[]): Promise<SendResult[]> {
-    const key = `${queue.topic}/${queue.brokerName}/${queue.queueId}`;
-    const sequence = this.#sequences.get(key) ?? { epoch: 0, next: 0 };
-    this.#sequences.set(key, sequence);
+  send(op: SendOp, queue: MessageQueue, copies: readonly Copy[]): Promise<SendResult[]> {
+    return this.#inSequence(queue, (sequence) => this.#send(op, queue, copies.slice(0, REMEMBERED_PARTS), sequence));
+  }
+
+  /**
+   * Like send(), with more copies than a broker remembers. After a lost answer, it looks for them in the queue, so the
+   * user must be allowed to read that. The next call must begin with the copies that got no result.
+   * @returns null for a copy that was dropped, if the reason is forgotten
+   */
+  sendMany(op: SendOp, queue: MessageQueue, copies: readonly Copy[]): Promise<(SendResult | null)[]> {
+    return this.#inSequence(queue, async (sequence) => {
+      const chosen = copies.slice(0, sequence.width);
+      const { epoch, next: first } = sequence;
+      if (copies.length > REMEMBERED_PARTS && first >= sequence.sent)
+        sequence.searchFrom = await endOf(this.#core, queue, COPY_TIMEOUT_MS);
+
+      const results = await this.#send(op, queue, chosen, sequence);
+      if (!results.some(({ error }) => error === FORGOTTEN)) return results;
+
+      const search = { queue, from: sequence.searchFrom, producerId: this.#producerId, epoch };
+      const offsets = await offsetsOfCopies(this.#core, search, COPY_TIMEOUT_MS);
+      return results.map((result, at) => {
+        if (result.error !== FORGOTTEN) return result;
+        const baseOffset = offsets.get(first + at);
+        return baseOffset === undefined ? null : { ...result, error: 0, baseOffset };
+      });
+    });
+  }
+
+  async #inSequence<T>(queue: MessageQueue, send: (sequence: Sequence) => Promise<T>): Promise<T> {
+    const name = queueNameOf(queue);
+    const sequence = this.#sequences.get(name) ?? newSequence(0, MAX_SEND_PARTS);
+    this.#sequences.set(name, sequence);
     try {
-      return await this.#send(op, queue, copies, sequence);
+      return await send(sequence);
     } catch (error) {
-      const isForgotten = error instanceof LedgerError && error.code === 'UNKNOWN_PRODUCER' && sequence.next > 0;
       // It is unknown what was stored under this sequence.
-      sequence.epoch++;
-      sequence.next = 0;
+      this.#sequences.set(name, newSequence(sequence.epoch + 1, REMEMBERED_PARTS));
       // The broker has forgotten this producer, because its last copy is at least a day old. Nothing was stored.
-      if (isForgotten) return this.send(op, queue, copies);
+      const isForgotten = error instanceof LedgerError && error.code === 'UNKNOWN_PRODUCER' && sequence.next > 0;
+      if (isForgotten) return this.#inSequence(queue, send);
       throw error;
     }
   }
 
   async #send(
     op: SendOp,
-    { topic, brokerName, queueId, routeVersion }: CopyTarget,
+    { topic, brokerName, queueId }: MessageQueue,
     copies: readonly Copy[],
     sequence: Sequence,
   ): Promise<SendResult[]> {
     const batches = this.#encode(copies, sequence);
-    const parts = batches.map(({ length }) => ({ topic, queueId, sizeBytes: length, routeVersion }));
+    const parts = batches.map(({ length }, at) => {
+      return { topic, queueId, sizeBytes: length, routeVersion: copies[at]?.routeVersion };
+    });
     const request = { oneWay: false, replication: ReplicationMode.quorum, parts };
     const sent = Buffer.concat(batches);
+    sequence.sent = Math.max(sequence.sent, sequence.next + batches.length);
+
     const { clock } = this.#core.io;
     const deadlineAt = clock.monotonicMs() + COPY_TIMEOUT_MS;
     for (;;) {
       const { results } = (
         await this.#core.askLeader(brokerName, op, request, Math.max(1, deadlineAt - clock.monotonicMs()), { sent })
       ).body;
-      const refused = results.findIndex(({ error }) => error !== 0);
-      const done = refused < 0 ? results : results.slice(0, refused);
+      const refused = results.findIndex(({ error }) => error !== 0 && error !== FORGOTTEN);
+      const done = refused < 0 ? [...results] : results.slice(0, refused);
       sequence.next += done.length;
-      if (done.length > 0) return [...done];
+      sequence.width = refused < 0 ? Math.min(2 * sequence.width, MAX_SEND_PARTS) : Math.max(refused, REMEMBERED_PARTS);
+      if (done.length > 0) return done;
+
       const [first] = results;
       assert(first !== undefined, 'each part of a send has a result');
       const failure = new LedgerError(
@@ -113,20 +164,22 @@ export class CopySender {
 
   #encode(copies: readonly Copy[], { epoch, next }: Sequence): Uint8Array[] {
     const batches: Uint8Array[] = [];
-    for (const { msgId, message, deliverAtMs } of copies.slice(0, MAX_PARTS)) {
-      const isLarge = message.body.length > MAX_SHARED_BYTES;
-      if (isLarge && batches.length > 0) break;
-      const { high: idHigh, low: idLow } = parseMessageId(msgId);
+    let sizeBytes = 0;
+    for (const { msgId, message, deliverAtMs } of copies) {
+      sizeBytes += batchedSizeBound(message);
+      if (sizeBytes > MAX_REQUEST_BYTES && batches.length > 0) break;
+
+      const { high, low } = parseMessageId(msgId);
       const header = {
         producerId: this.#producerId,
         producerEpoch: epoch,
         firstSequence: next + batches.length,
-        idHigh,
-        idLow,
+        idHigh: high,
+        idLow: low,
+        deferral: deliverAtMs === undefined ? null : { flag: BatchFlag.deliverAt, delay: deliverAtMs },
       };
-      const deferral = deliverAtMs === undefined ? null : { flag: BatchFlag.deliverAt, delay: deliverAtMs };
-      batches.push(encodeBatch([message], { ...header, deferral }).bytes);
-      if (isLarge) break;
+      // The batches live only until they are joined, so Node's shared pool serves them.
+      batches.push(encodeBatch([message], header, 0, 0, 1, Buffer.allocUnsafe).bytes);
     }
     return batches;
   }

@@ -1,6 +1,6 @@
+import { ownCopy } from '../../base/bytes.ts';
 import { ERRORS, LedgerError } from '../../protocol/errors.ts';
 import { checkSendTopicName, isDlqTopic, isRetryTopic, topicNotFound } from '../../protocol/names.ts';
-import type { SendResult } from '../../protocol/operations/send.ts';
 import { Op } from '../../protocol/operations.ts';
 import { Perm } from '../../protocol/perm.ts';
 import { isReservedProperty, Property, type PropertyList } from '../../protocol/properties.ts';
@@ -12,11 +12,15 @@ import { asGiven, flag, refused, text } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import { bytesOf, checkFields, propertyList, withoutObject } from '../producing/message-checks.ts';
 import type { JsonMessage } from '../types.ts';
-import { COPY_TIMEOUT_MS, type CopySender, type CopyTarget } from './copy-sender.ts';
+import { COPY_TIMEOUT_MS, type CopySender, type CopyTarget, queueNameOf } from './copy-sender.ts';
 import type { DeadLetter } from './dead-letter.ts';
-import { keyQueueIn, keyQueueOf, whileKeysMove } from './dead-letter-queue.ts';
+import { KeyQueues, keyQueueIn } from './dead-letter-queue.ts';
+import { type LetterCopy, type PageEnds, storeCopies } from './letter-copies.ts';
 
 const NAMED_QUEUE_REFUSALS: ReadonlySet<string> = new Set(['QUEUES_CLOSED', 'QUEUE_NOT_FOUND']);
+const NO_OFFSET = -1;
+/** In its own topic, a job still has its outcome and its chosen queue, and waits again for the jobs before it. */
+const NOTE_PROPERTIES = [Property.keepResult, Property.stateOnly, Property.after, Property.ownQueue];
 
 /**
  * Changes to a replayed message. Fields that are not given stay as they were. The copy keeps its id, born time and
@@ -64,7 +68,35 @@ export interface ReplayMessage {
   readonly properties: readonly (readonly [string, string])[];
 }
 
-/** Sends dead letters again, one after the other, and marks each afterwards. */
+/** The copy of a dead letter, with its changes. */
+export interface Replay extends LetterCopy {
+  readonly topic: string;
+  readonly message: ReplayMessage;
+}
+
+/** The queues that have refused a copy of this page, by queueNameOf(). */
+type Refusals = Map<string, LedgerError>;
+
+/**
+ * @param ownGroupOnly holds unless the changes say otherwise
+ * @throws LedgerError if the letter cannot be replayed with these changes
+ */
+export function replayOf(letter: DeadLetter, group: string, given: DeadLetterChanges, ownGroupOnly?: boolean): Replay {
+  const changes = CHANGES.read(given);
+  if (typeof letter?.origin !== 'object') throw refused('letter', 'a dead letter from list() or get()', letter);
+  const topic = changes.topic ?? letter.origin.topic;
+  if (topic === '') throw topicNotFound('(deleted since)');
+
+  // The other groups of its own topic have had the message, and would do its work again.
+  const isForOwnGroup = changes.ownGroupOnly ?? ownGroupOnly ?? topic === letter.origin.topic;
+  const message = replayMessage(letter, topic, changes, isForOwnGroup ? group : null);
+  checkTarget(topic);
+  // The copy waits for its page, and the caller may reuse its bytes meanwhile.
+  const body = changes.body instanceof Uint8Array ? ownCopy(message.body) : message.body;
+  return { letter, msgId: letter.msgId, topic, message: { ...message, body } };
+}
+
+/** Sends a page of dead letters again, and marks them afterwards. */
 export class Replayer {
   readonly #core: ClientCore;
   readonly #group: string;
@@ -76,57 +108,54 @@ export class Replayer {
     this.#copies = copies;
   }
 
-  /** @param ownGroupOnly holds unless the changes say otherwise */
-  replay(letter: DeadLetter, changes: DeadLetterChanges, ownGroupOnly?: boolean): Promise<ReplayedLetter> {
-    return this.#copies.serially(() => this.#replay(letter, CHANGES.read(changes), ownGroupOnly));
-  }
+  /** @param replays at most MAX_SENT_BACK */
+  replay(replays: readonly Replay[]): Promise<PageEnds<ReplayedLetter>> {
+    return this.#copies.serially(async () => {
+      const ends: PageEnds<ReplayedLetter> = new Map();
+      const refusals: Refusals = new Map();
+      await storeCopies(this.#core, this.#group, replays, ends, () => {
+        const keyQueues = new KeyQueues(this.#core);
+        return {
+          targetOf: async (replay) =>
+            (await this.#queueOfKey(replay, keyQueues)) ?? this.#writableQueue(replay, refusals),
+          store: (queue, own) => this.#store(queue, own, ends, refusals),
+        };
+      });
 
-  async #replay(letter: DeadLetter, changes: DeadLetterChanges, ownGroupOnly?: boolean): Promise<ReplayedLetter> {
-    if (typeof letter?.origin !== 'object') throw refused('letter', 'a dead letter from list() or get()', letter);
-    const topic = changes.topic ?? letter.origin.topic;
-    if (topic === '') throw topicNotFound('(deleted since)');
-
-    // The other groups of its own topic have had the message, and would do its work again.
-    const isForOwnGroup = changes.ownGroupOnly ?? ownGroupOnly ?? topic === letter.origin.topic;
-    const onlyGroup = isForOwnGroup ? this.#group : null;
-    const message = replayMessage(letter, topic, changes, onlyGroup);
-    checkTarget(topic);
-    const stored = (await this.#sendToKey(letter, topic, message)) ?? (await this.#send(letter, topic, message));
-    const { brokerName, offset } = letter;
-    const { body } = await this.#core.askLeader(
-      brokerName,
-      Op.deadLetterMark,
-      { group: this.#group, offsets: [offset] },
-      COPY_TIMEOUT_MS,
-    );
-    // No error, because the caller would send the message once more.
-    if (body.errors[0] === ERRORS.TOO_MANY.number) {
-      const cause = `dead letter ${brokerName}:${offset} was replayed, but still shows as dead: its broker group cannot mark more`;
-      this.#core.warnings.warn('replay marks', () => `${cause}. \`ledgermq dlq purge ${this.#group}\` makes room`);
-    }
-    return stored;
-  }
-
-  /** @returns null if no ordering key decides about the queue */
-  async #sendToKey(letter: DeadLetter, topic: string, message: ReplayMessage): Promise<ReplayedLetter | null> {
-    const { shardingKey } = message;
-    if (shardingKey === undefined) return null;
-
-    return whileKeysMove(this.#core, async () => {
-      const isOwnTopic = topic === letter.origin.topic;
-      const queue = await (isOwnTopic ? keyQueueOf(this.#core, letter) : keyQueueIn(this.#core, topic, shardingKey));
-      return queue === null ? null : this.#store(letter, queue, message);
+      const stored = replays.map(({ letter }) => letter).filter((letter) => ends.get(letter)?.status === 'fulfilled');
+      await Promise.all(
+        Array.from(
+          Map.groupBy(stored, ({ brokerName }) => brokerName),
+          ([brokerName, letters]) =>
+            this.#mark(brokerName, letters).catch((reason: unknown) => {
+              for (const letter of letters) ends.set(letter, { status: 'rejected', reason });
+            }),
+        ),
+      );
+      return ends;
     });
   }
 
-  async #store({ msgId }: DeadLetter, target: CopyTarget, message: ReplayMessage): Promise<ReplayedLetter> {
-    const { topic, brokerName, queueId } = target;
-    const [result] = await this.#copies.send(Op.send, target, [{ msgId, message }]);
-    return { msgId, topic, brokerName, queueId, offset: (result as SendResult).baseOffset };
+  async #mark(brokerName: string, letters: readonly DeadLetter[]): Promise<void> {
+    const offsets = letters.map(({ offset }) => offset);
+    const request = { group: this.#group, offsets };
+    const { errors } = (await this.#core.askLeader(brokerName, Op.deadLetterMark, request, COPY_TIMEOUT_MS)).body;
+
+    // No error, because the caller would send the message once more.
+    const offset = offsets[errors.indexOf(ERRORS.TOO_MANY.number)];
+    if (offset === undefined) return;
+    const cause = `dead letter ${brokerName}:${offset} was replayed, but still shows as dead: its broker group cannot mark more`;
+    this.#core.warnings.warn('replay marks', () => `${cause}. \`ledgermq dlq purge ${this.#group}\` makes room`);
   }
 
-  /** Sends to the original queue if it is writable; otherwise to another queue, of the same priority. */
-  async #send(letter: DeadLetter, topic: string, message: ReplayMessage): Promise<ReplayedLetter> {
+  /** @returns null if no ordering key decides about the queue */
+  #queueOfKey({ letter, topic, message }: Replay, keyQueues: KeyQueues): Promise<CopyTarget | null> | null {
+    if (message.shardingKey === undefined) return null;
+    return topic === letter.origin.topic ? keyQueues.of(letter) : keyQueueIn(this.#core, topic, message.shardingKey);
+  }
+
+  /** The original queue if it is writable; otherwise another queue, of the same priority. */
+  async #writableQueue({ letter, topic }: Replay, refusals: Refusals): Promise<MessageQueue> {
     const { placement, perm, priorities } = (await this.#core.router.find(topic, COPY_TIMEOUT_MS)).route;
     const priority = topic === letter.origin.topic ? letter.origin.queueId : (letter.message.priority ?? 0);
     const queues = placement
@@ -138,17 +167,33 @@ export class Replayer {
     const first = queues.findIndex(
       ({ brokerName, queueId }) => brokerName === letter.origin.brokerName && queueId === letter.origin.queueId,
     );
-    let failure = new LedgerError('NO_PERMISSION', `${topic} has no writable queue (perm)`);
+
+    let refusal: LedgerError | undefined;
     for (let i = 0; i < queues.length; i++) {
       const queue = queues[(Math.max(first, 0) + i) % queues.length] as MessageQueue;
-      try {
-        return await this.#store(letter, queue, message);
-      } catch (error) {
-        if (!(error instanceof LedgerError) || !NAMED_QUEUE_REFUSALS.has(error.code)) throw error;
-        failure = error;
-      }
+      refusal = refusals.get(queueNameOf(queue));
+      if (refusal === undefined) return queue;
     }
-    throw failure;
+    throw refusal ?? new LedgerError('NO_PERMISSION', `${topic} has no writable queue (perm)`);
+  }
+
+  async #store(queue: MessageQueue, left: Replay[], ends: PageEnds<ReplayedLetter>, refusals: Refusals): Promise<void> {
+    // A user who has read a dead letter may read its own topic.
+    const send = left.some(({ letter }) => letter.origin.topic === queue.topic) ? 'sendMany' : 'send';
+    try {
+      while (left.length > 0) {
+        const results = await this.#copies[send](Op.send, queue, left);
+        for (const [at, { letter, msgId }] of left.splice(0, results.length).entries()) {
+          // Nothing drops such a copy, so one that the search has missed is deleted already.
+          const offset = results[at]?.baseOffset ?? NO_OFFSET;
+          ends.set(letter, { status: 'fulfilled', value: { msgId, ...queue, offset } });
+        }
+      }
+    } catch (error) {
+      const mayGoElsewhere = left[0]?.routeVersion === undefined;
+      if (!mayGoElsewhere || !(error instanceof LedgerError) || !NAMED_QUEUE_REFUSALS.has(error.code)) throw error;
+      refusals.set(queueNameOf(queue), error);
+    }
   }
 }
 
@@ -206,7 +251,7 @@ export function replayMessage(
       ...(message.priority === undefined ? [] : [[Property.priority, String(message.priority)] as const]),
       ...(charset === undefined ? [] : [[Property.charset, charset] as const]),
       ...(onlyGroup === null ? [] : [[Property.onlyGroup, onlyGroup] as const]),
-      ...(unreadable || topic !== message.topic ? [] : noteProperties(message)),
+      ...(unreadable || topic !== message.topic ? [] : propertiesOf(message, NOTE_PROPERTIES)),
       ...reserved,
       [Property.originMessageId, msgId],
       [Property.dlqOriginTopic, message.topic],
@@ -218,10 +263,12 @@ export function replayMessage(
   return replayed;
 }
 
-/** In its own topic, a job still has its outcome and its chosen queue, and waits again for the jobs before it. */
-function noteProperties(message: DeadLetter['message']): PropertyList {
-  return [Property.keepResult, Property.stateOnly, Property.after, Property.ownQueue].flatMap((name): PropertyList => {
+/** Those of the named properties that the message has. */
+export function propertiesOf(message: DeadLetter['message'], names: readonly string[]): PropertyList {
+  const found: [string, string][] = [];
+  for (const name of names) {
     const value = message.property(name);
-    return value === undefined ? [] : [[name, value]];
-  });
+    if (value !== undefined) found.push([name, value]);
+  }
+  return found;
 }

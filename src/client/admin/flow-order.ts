@@ -4,6 +4,7 @@
  */
 import { decodeAfter, isAfterFor, type NamedJob } from '../../protocol/after-list.ts';
 import { Property } from '../../protocol/properties.ts';
+import { queueNameOf } from './copy-sender.ts';
 import type { DeadLetter } from './dead-letter.ts';
 
 /** What the order needs of a dead letter. Of the properties, it reads only `after`. */
@@ -16,9 +17,6 @@ interface Step<L> {
   /** The ids of its parts among the letters. */
   readonly parts: readonly string[];
 }
-
-export const originQueueOf = ({ origin }: FlowLetter): string =>
-  `${origin.topic}/${origin.brokerName}/${origin.queueId}`;
 
 /** The jobs that a message waits for in this group. */
 export function partsOf(message: FlowLetter['message'], group: string): readonly NamedJob[] {
@@ -36,11 +34,13 @@ export function partsOf(message: FlowLetter['message'], group: string): readonly
  * it in its own queue. The letters of a queue keep their order, unless that would put a job before its part.
  */
 export function* inFlowOrder<L extends FlowLetter>(letters: readonly L[], group: string): Generator<L[]> {
+  if (letters.every(({ message }) => partsOf(message, group).length === 0)) return yield [...letters];
+
   const ids = new Set(letters.map(({ msgId }) => msgId));
   const partIdsOf = ({ message }: L): string[] => partsOf(message, group).map(({ msgId }) => msgId);
   const steps = letters.map((letter) => ({ letter, parts: partIdsOf(letter).filter((id) => ids.has(id)) }));
   const dead = new Map(steps.map((step) => [step.letter.msgId, step]));
-  const queues = [...Map.groupBy(steps, ({ letter }) => originQueueOf(letter)).values()];
+  const queues = [...Map.groupBy(steps, ({ letter }) => queueNameOf(letter.origin)).values()];
 
   while (queues.some((queue) => queue.length > 0)) {
     let round = queues.flatMap((queue) => takeLeading(queue, dead));

@@ -54,12 +54,10 @@ export class DeadJobs {
   }
 
   async retryAll(options: RetryAllOptions): Promise<RetriedJobs> {
-    const { filter = () => true } = RETRY_ALL_OPTIONS.read(options);
+    const { filter } = RETRY_ALL_OPTIONS.read(options);
     const refused: RetriedJobs['refused'][number][] = [];
     let retried = 0;
-    const isWanted = (letter: DeadLetter): boolean | Promise<boolean> =>
-      letter.origin.topic === this.#topic && filter(letter);
-    for await (const [{ msgId }, outcome] of this.#letters.retryEach(isWanted)) {
+    for await (const [{ msgId }, outcome] of this.#letters.retryEach(filter)) {
       if (outcome instanceof LedgerError) refused.push({ msgId, error: outcome });
       else if (outcome !== null) retried++;
     }

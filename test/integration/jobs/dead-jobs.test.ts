@@ -2,38 +2,11 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Locator } from '../../../src/broker/jobs/lists/candidates.ts';
 import { ClientCore } from '../../../src/client/client-core.ts';
 import { encodeAfter } from '../../../src/client/results/after-list.ts';
-import { type DeadLetter, NonRetryableError, type PoppedMessage } from '../../../src/index.ts';
+import { type DeadLetter, NonRetryableError } from '../../../src/index.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { Property } from '../../../src/protocol/properties.ts';
-import { type Cluster, simulate } from './cluster.ts';
-
-/** A queue whose service is down at first. Its jobs then become dead letters. */
-async function outage({ client, sleep }: Cluster, workMs = 0) {
-  const app = client();
-  await app.admin().createTopic('mails', { queues: 2 });
-  const [mails, service, ran] = [app.jobs('mails'), { isDown: true }, [] as PoppedMessage[]];
-  const handler = async (job: PoppedMessage): Promise<void> => {
-    if (service.isDown) throw new NonRetryableError('down');
-    ran.push(job);
-    await sleep(workMs);
-  };
-  await mails.work(handler, { onError: () => {} });
-  const recover = async (): Promise<void> => {
-    await sleep(1_000);
-    service.isDown = false;
-  };
-  const dead = async (): Promise<number> =>
-    (await app.admin().describeGroup('mails')).reduce((sum, { pop }) => sum + (pop?.deadLetters ?? 0), 0);
-  return {
-    app,
-    mails,
-    service,
-    ran,
-    recover,
-    dead,
-    bodies: () => ran.map((job) => job.text()).sort((a, b) => a.localeCompare(b)),
-  };
-}
+import { simulate } from './cluster.ts';
+import { outage } from './outage.ts';
 
 test('retryAll() and a retry by key read few of the letters that were retried before', () =>
   simulate(1, ['a'], async (cluster) => {

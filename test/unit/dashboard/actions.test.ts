@@ -120,6 +120,15 @@ describe('dead letters', () => {
     ]);
   });
 
+  test('neighbours share a read, and a letter that is chosen twice is replayed once', async () => {
+    cluster.addDeadLetter(1, 0);
+    cluster.addDeadLetter(2, 0);
+    const letters = [1, 2, 2].map((offset) => ({ brokerName: 'a', offset, replays: 0 }));
+    const { refused } = await act<ReplayResult>({ act: 'replay', group: 'billing', letters });
+    expect([cluster.done, cluster.deadLettersRead]).toEqual([['replay 1 {}', 'replay 2 {}'], [1]]);
+    expect(refused.map(({ offset, code }) => [offset, code])).toEqual([[2, 'CHANGED']]);
+  });
+
   test('only a single dead letter can be corrected', async () => {
     cluster.addDeadLetter(1, 0);
     cluster.addDeadLetter(2, 0);

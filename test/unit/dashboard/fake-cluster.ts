@@ -110,17 +110,20 @@ export class FakeCluster {
 
   #deadLetters(): DeadLetters {
     return {
-      get: async ({ brokerName, offset }: DeadLetter) => {
+      pageAt: async ({ brokerName, offset }: DeadLetter) => {
         this.deadLettersRead.push(offset);
         if (this.groups.away.has(brokerName)) throw new LedgerError('NO_ROUTE', `${brokerName} has no leader`);
-        const letter = this.letters.get(`${brokerName}:${offset}`);
-        if (letter === undefined) throw new LedgerError('MESSAGE_NOT_FOUND');
-        return letter;
+        return [...this.letters.values()].filter((each) => each.brokerName === brokerName && each.offset >= offset);
       },
-      replay: async ({ origin, offset, msgId }: DeadLetter, changes: object) => {
-        this.done.push(`replay ${offset} ${JSON.stringify(changes)}`);
-        return { ...origin, msgId, offset: 90 };
-      },
+      get: () => Promise.reject(new LedgerError('MESSAGE_NOT_FOUND')),
+      replayOf: (letter: DeadLetter, changes: object) => ({ letter, changes }),
+      replayPage: async (replays: { letter: DeadLetter; changes: object }[]) =>
+        new Map(
+          replays.map(({ letter, changes }) => {
+            this.done.push(`replay ${letter.offset} ${JSON.stringify(changes)}`);
+            return [letter, { status: 'fulfilled', value: { ...letter.origin, msgId: letter.msgId, offset: 90 } }];
+          }),
+        ),
     } as unknown as DeadLetters;
   }
 }

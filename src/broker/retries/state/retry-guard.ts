@@ -25,6 +25,8 @@ export class RetryGuard implements BatchGuard {
   readonly #state: Sources;
   /** Result of check(), for dropped(). */
   #drop: number = RetryDrop.notDead;
+  /** The letter of the last check(), for admitted(). */
+  #letter: ReturnType<typeof retriedLetterOf> = null;
 
   constructor(state: Sources) {
     this.#state = state;
@@ -33,6 +35,7 @@ export class RetryGuard implements BatchGuard {
   check(entry: GuardedBatch, value: Uint8Array): GuardVerdict {
     const { retries } = this.#state;
     const letter = this.#letterOf(entry.body);
+    this.#letter = letter;
     if (letter === null) return 'BAD_REQUEST';
 
     this.#drop = RetryDrop.notDead;
@@ -44,7 +47,7 @@ export class RetryGuard implements BatchGuard {
   }
 
   admitted(entry: AppliedEntry, baseOffset: number): void {
-    const letter = this.#letterOf(entry.body);
+    const letter = this.#letter;
     if (letter === null) return;
 
     this.#state.retries.markRetried(letter.group, letter.offset, entry.logTimeMs);
@@ -61,7 +64,7 @@ export class RetryGuard implements BatchGuard {
     if (letter === null) return null;
 
     const offset = this.#state.shift.plain(letter.offset, 'message', dlqTopicOf(letter.group), 0);
-    return { ...letter, offset };
+    return { group: letter.group, offset };
   }
 
   /**
