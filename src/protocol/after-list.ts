@@ -4,7 +4,8 @@
  *
  * Ten thousand ids must fit into the 32 KiB of a message's properties. The ids that one client gives to the jobs of one
  * queue mostly follow each other. So each job is stored as the number of such a *run*, and the distance from the last
- * id in that run, which deflate well.
+ * id in that run, which deflate well. A short list is one *stored* block, which deflate's format has for data that it
+ * leaves as it is. Each step of a chain is read five times, and setting up zlib would be most of that work.
  */
 import { deflateRawSync, inflateRawSync } from 'node:zlib';
 import { joinMessageId } from './message-id.ts';
@@ -12,6 +13,9 @@ import { joinMessageId } from './message-id.ts';
 export const MAX_AFTER_JOBS = 10_000;
 const MAX_NAME_CHARACTERS = 255;
 const MAX_JSON_BYTES = 4 * 1024 * 1024;
+/** Its length fits into one byte. */
+const MAX_STORED_BYTES = 255;
+const STORED_HEAD_BYTES = 5;
 
 /** A job with `keepResult`, and the place at which to ask for its outcome. */
 export interface NamedJob {
@@ -40,8 +44,22 @@ type Packed = readonly [
   distances: readonly number[],
 ];
 
+/** RFC 1951, 3.2.4: the last block, stored; its length in 16 bits, and the complement of that. */
+const storedHead = (length: number): Buffer => Buffer.of(1, length, 0, 0xff - length, 0xff);
+
+function deflate(json: Buffer): Buffer {
+  return json.length > MAX_STORED_BYTES ? deflateRawSync(json) : Buffer.concat([storedHead(json.length), json]);
+}
+
+function inflate(bytes: Buffer): Buffer {
+  const rest = bytes.subarray(STORED_HEAD_BYTES);
+  const isStored =
+    rest.length <= MAX_STORED_BYTES && storedHead(rest.length).equals(bytes.subarray(0, STORED_HEAD_BYTES));
+  return isStored ? rest : inflateRawSync(bytes, { maxOutputLength: MAX_JSON_BYTES });
+}
+
 export const packAfter = (group: string, packed: Packed): string =>
-  `${group} ${deflateRawSync(JSON.stringify(packed)).toString('base64')}`;
+  `${group} ${deflate(Buffer.from(JSON.stringify(packed))).toString('base64')}`;
 
 /** Whether the workers of a group obey this value of the property. */
 export const isAfterFor = (value: string | undefined, group: string): value is string =>
@@ -57,9 +75,7 @@ function isRun([topic, group, brokerName, idHigh, ownKeyIn = 0]: Run): boolean {
 
 /** @throws Error of any kind if the value is damaged */
 function unpackAfter(value: string): { readonly packed: Packed; readonly sizeBytes: number } {
-  const json = inflateRawSync(Buffer.from(value.slice(value.indexOf(' ') + 1), 'base64'), {
-    maxOutputLength: MAX_JSON_BYTES,
-  });
+  const json = inflate(Buffer.from(value.slice(value.indexOf(' ') + 1), 'base64'));
   const packed = JSON.parse(json.toString()) as Packed;
   const [, runs, , distances] = packed;
   if (runs.length > MAX_AFTER_JOBS || !runs.every(isRun) || !distances.every(Number.isSafeInteger))

@@ -1,3 +1,4 @@
+import { deflateRawSync, inflateRawSync } from 'node:zlib';
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { atOnce, type Task } from '../../../../src/base/task.ts';
@@ -17,6 +18,17 @@ test.each([
   ['a negative id', packAfter('g', [false, [RUN], [0], [-1]])],
   ['too large an id', packAfter('g', [false, [RUN], [0], [2 ** 53]])],
 ])('a list with %s has no parts to watch', (_, after) => expect(partsOf(after, 'g')).toEqual([]));
+
+test('a list of any length is what zlib reads and writes, as released programs need', () => {
+  for (let count = 1; count < 100; count++) {
+    const json = JSON.stringify([false, [RUN], Array(count).fill(0), Array(count).fill(1)]);
+    const own = packAfter('g', JSON.parse(json));
+    expect(inflateRawSync(Buffer.from(own.slice(2), 'base64')).toString()).toBe(json);
+
+    const released = decodeAfter(`g ${deflateRawSync(json).toString('base64')}`);
+    expect([decodeAfter(own), released.jobs.length]).toEqual([released, count]);
+  }
+});
 
 test('a text in place of a number is refused before it is copied for each job', () => {
   expect(() => decodeAfter(packAfter('g', [false, [RUN], [0, 0], ['x'.repeat(1e6) as never, 1]]))).toThrow(
