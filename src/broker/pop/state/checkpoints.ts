@@ -61,8 +61,11 @@ export class Checkpoint {
   /** Deliveries before this one; −1: the first delivery was returned before a consumer began to handle it. */
   readonly attempts: number;
   readonly delivery: DeliveryState;
-  /** Acknowledged messages, one bit each. */
-  readonly #acked: Uint32Array;
+  /**
+   * Acknowledged messages, one bit each, in signed words. Each retry has a checkpoint, and a typed array would be most
+   * of its memory.
+   */
+  readonly #acked: number[];
   /** Number of messages that are not acknowledged. */
   left: number;
   /** Result of firstLeft(). It is stored, since the checkpoints of a queue are sorted by it. */
@@ -83,8 +86,8 @@ export class Checkpoint {
     this.invisibleUntilMs = invisibleUntilMs;
     this.attempts = attempts;
     this.delivery = delivery;
-    this.#acked = new Uint32Array(Math.ceil(count / WORD_BITS));
-    if (acked !== undefined) this.#acked.set(acked);
+    this.#acked = new Array<number>(Math.ceil(count / WORD_BITS));
+    for (let at = 0; at < this.#acked.length; at++) this.#acked[at] = (acked?.[at] ?? 0) | 0;
     this.#firstLeft = baseOffset;
     this.left = count;
     for (const word of this.#acked) this.left -= bitCount(word);
@@ -106,7 +109,7 @@ export class Checkpoint {
 
   /** Acknowledged messages, one bit each: 32 in a number, lowest bit first. */
   get ackedWords(): number[] {
-    return [...this.#acked];
+    return this.#acked.map((word) => word >>> 0);
   }
 
   /** Number of ackedWords. */
@@ -116,7 +119,7 @@ export class Checkpoint {
 
   /** Appends ackedWords to `words`, without a list of their own. */
   copyAckedTo(words: number[]): void {
-    for (let at = 0; at < this.#acked.length; at++) words.push(this.#acked[at] as number);
+    for (let at = 0; at < this.#acked.length; at++) words.push((this.#acked[at] as number) >>> 0);
   }
 
   isAcked(offset: number): boolean {
@@ -133,7 +136,7 @@ export class Checkpoint {
     assert(this.contains(offset), `offset ${offset} is in the checkpoint`);
     if (this.isAcked(offset)) return false;
     const bit = offset - this.baseOffset;
-    this.#acked[bit >>> 5] = ((this.#acked[bit >>> 5] as number) | (1 << (bit & 31))) >>> 0;
+    this.#acked[bit >>> 5] = (this.#acked[bit >>> 5] as number) | (1 << (bit & 31));
     this.left--;
     if (offset === this.#firstLeft) this.#skipAcked();
     return true;
