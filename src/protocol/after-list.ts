@@ -51,11 +51,11 @@ function deflate(json: Buffer): Buffer {
   return json.length > MAX_STORED_BYTES ? deflateRawSync(json) : Buffer.concat([storedHead(json.length), json]);
 }
 
-function inflate(bytes: Buffer): Buffer {
+function inflate(bytes: Buffer, maxBytes: number): Buffer {
   const rest = bytes.subarray(STORED_HEAD_BYTES);
   const isStored =
     rest.length <= MAX_STORED_BYTES && storedHead(rest.length).equals(bytes.subarray(0, STORED_HEAD_BYTES));
-  return isStored ? rest : inflateRawSync(bytes, { maxOutputLength: MAX_JSON_BYTES });
+  return isStored ? rest : inflateRawSync(bytes, { maxOutputLength: maxBytes });
 }
 
 export const packAfter = (group: string, packed: Packed): string =>
@@ -74,8 +74,11 @@ function isRun([topic, group, brokerName, idHigh, ownKeyIn = 0]: Run): boolean {
 }
 
 /** @throws Error of any kind if the value is damaged */
-function unpackAfter(value: string): { readonly packed: Packed; readonly sizeBytes: number } {
-  const json = inflate(Buffer.from(value.slice(value.indexOf(' ') + 1), 'base64'));
+function unpackAfter(
+  value: string,
+  maxBytes = MAX_JSON_BYTES,
+): { readonly packed: Packed; readonly sizeBytes: number } {
+  const json = inflate(Buffer.from(value.slice(value.indexOf(' ') + 1), 'base64'), maxBytes);
   const packed = JSON.parse(json.toString()) as Packed;
   const [, runs, , distances] = packed;
   if (runs.length > MAX_AFTER_JOBS || !runs.every(isRun) || !distances.every(Number.isSafeInteger))
@@ -94,9 +97,9 @@ export function topicsOfAfter(value: string): { readonly topics: readonly string
   }
 }
 
-/** @throws Error of any kind if the value is damaged */
-export function decodeAfter(value: string): AfterList {
-  const [runsAfterFailures, runs, runOfJob, distances] = unpackAfter(value).packed;
+/** @param maxBytes of the inflated list @throws Error of any kind if the value is damaged, or longer */
+export function decodeAfter(value: string, maxBytes?: number): AfterList {
+  const [runsAfterFailures, runs, runOfJob, distances] = unpackAfter(value, maxBytes).packed;
   const lows = runs.map(() => 0);
   const jobs = runOfJob.slice(0, MAX_AFTER_JOBS).map((number, at): EarlierJob => {
     const [topic, group, brokerName, high, ownKeyIn] = runs[number] as Run;

@@ -34,7 +34,7 @@ export class EarlyRetries {
   }
 
   /** The entry of each later failure has a higher token. */
-  get newestId(): number {
+  get newestToken(): number {
     const { state } = this.#context;
     return state.tokens.of(state.appliedIndex);
   }
@@ -87,7 +87,7 @@ export class EarlyRetries {
     return started + (await this.#start(topic, last, key, Phase.returned)) > 0;
   }
 
-  /** @param upTo newestId at the start @param only default: all @throws LedgerError of a command */
+  /** @param upTo newestToken at the start @param only default: all @throws LedgerError of a command */
   async runAll(
     group: string,
     topic: TopicState,

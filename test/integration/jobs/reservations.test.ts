@@ -236,3 +236,14 @@ test('a worker that renews while it closes does not count as connected afterward
     await worker.close();
     await expect(app.admin().deleteGroup('mails')).resolves.toBeDefined();
   }));
+
+test('a handler that has timed out can still acknowledge its job', () =>
+  simulate(1, ['a'], async ({ client, sleep }) => {
+    const queue = client().jobs('T');
+    await queue.create();
+    const job = await queue.add('x');
+    const options = { consumeTimeoutMs: 1_000, retryBackoffBaseMs: 30_000, retryJitter: false, onError: () => {} };
+    await queue.work((late) => sleep(3_000).then(() => late.ack()), options);
+    await sleep(5_000);
+    expect(await queue.state(job)).toMatchObject({ state: 'finished' });
+  }));

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, type MockInstance, test, vi } from 'vitest';
-import type { PopConsumerOptions } from '../../../src/index.ts';
+import type { JobContext, PopConsumerOptions } from '../../../src/index.ts';
 import { LogCounts } from '../../../src/log/log-counts.ts';
 import { MAX_WAIT_MS } from '../../../src/replica/proposer.ts';
 import { type Cluster, simulate } from './cluster.ts';
@@ -109,3 +109,38 @@ test('a lone acknowledgement waits for a write, but not if the program awaits it
     expect(jobs).toHaveLength(1);
     expect(await timeOf(() => Promise.all(jobs.map((job) => job.ack())))).toBeLessThan(MAX_WAIT_MS / 2);
   }));
+
+test.each([
+  ['plain', {}, null],
+  ['by key', { ordered: 'key' }, null],
+  ['fair', {}, { fair: true }],
+  ['under a rate', {}, { messages: 1_000_000, perMs: 1_000 }],
+] as const)('1,000 jobs that fail and come again share their write groups: %s', (_, options, limit) =>
+  simulate(1, ['a'], async ({ client }) => {
+    const queue = client().jobs('T');
+    await queue.create();
+    await queue.addMany(Array.from({ length: 1_000 }, (_, at) => ({ body: 'x', orderingKey: `key ${at}` })));
+    if (limit !== null) await ('fair' in limit ? queue.fair() : queue.limit(limit));
+
+    const groupsOf = async (end: (context: JobContext) => void): Promise<number> => {
+      const before = writeGroups();
+      const { promise, resolve } = Promise.withResolvers<void>();
+      let left = 1_000;
+      const handler = (_: unknown, context: JobContext): void => {
+        if (--left === 0) resolve();
+        end(context);
+      };
+      const worker = await queue.work(handler, { ...options, concurrency: 100, onError: () => {} });
+      await promise;
+      await worker.close();
+      return writeGroups() - before;
+    };
+
+    const failing = await groupsOf((context) => {
+      context.retryDelayMs = 3_600_000;
+      throw new Error('down');
+    });
+    await queue.runRetries();
+    expect(Math.max(failing, await groupsOf(() => {}))).toBeLessThan(50);
+  }),
+);

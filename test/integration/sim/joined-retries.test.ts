@@ -16,7 +16,7 @@ test.for(seedsOr([1, 2, 3, 4, 5]))(
   { timeout: 300_000 },
   async (seed) => {
     const kind = KINDS[seed % KINDS.length] as QueueKind;
-    const hasFlows = seed % 3 === 0;
+    const hasFlows = seed % 2 === 0;
 
     await simulateApplication(seed, {
       features: [

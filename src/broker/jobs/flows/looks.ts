@@ -7,12 +7,12 @@ import type { OpenPop } from '../../pop/waiting/open-pop.ts';
 import type { EndReader } from '../ends/end-reader.ts';
 import { partsOf } from './part-watch.ts';
 
-/** A longer list is not even inflated. */
-const MAX_AFTER_CHARACTERS = 1_024;
+/** Of an inflated list. Thousands of parts can deflate to a few bytes, so this bounds the work for each job. */
+const MAX_LIST_BYTES = 2_048;
 
 /**
- * Answers a worker's look in the delivery, as far as the leader remembers the parts. The entry of the delivery has just
- * been applied, so this is as current as after a read barrier. For all other jobs, the worker asks.
+ * Answers a worker's look in the delivery, as far as the leader remembers the parts. For all other jobs, the worker
+ * asks. This needs no read barrier: a result stays, and a job that sleeps for an ended part is woken at once.
  */
 export class Looks {
   readonly #context: BrokerContext;
@@ -30,7 +30,7 @@ export class Looks {
 
     const room = { bytes: MAX_LOOKS.bytes };
     return parts.map((part) => {
-      const looks = this.#looksIn(part, pop, room);
+      const looks = room.bytes < 0 ? [] : this.#looksIn(part, pop, room);
       return looks.length === 0 ? part : { ...part, messages: { ...part.messages, looks } };
     });
   }
@@ -43,15 +43,16 @@ export class Looks {
 
     const looks: PopLook[] = [];
     for (const offset of checkpoint?.offsetsLeft() ?? []) {
-      const message = offset < baseOffset + count ? messageAt(offset) : null;
+      if (offset >= baseOffset + count || room.bytes < 0) break;
+      const message = messageAt(offset);
       const after = message && textOf(message, Property.after);
-      if (after === null || after.length > MAX_AFTER_CHARACTERS) continue;
+      if (after === null) continue;
 
       const results = this.#resultsOf(after, pop);
       room.bytes -= results?.reduce((sum, json) => sum + Buffer.byteLength(json), 0) ?? 0;
-      if (room.bytes < 0) break;
-      if (results !== null) looks.push({ at: offset - baseOffset, results });
-      if (scheduler.shouldYield()) break;
+      if (results !== null && room.bytes >= 0) looks.push({ at: offset - baseOffset, results });
+      // The turn is used up, so the rest of the answer gets no looks.
+      if (scheduler.shouldYield()) room.bytes = -1;
     }
     return looks;
   }
@@ -59,7 +60,7 @@ export class Looks {
   /** @returns null if the worker must ask. Only its request reports a failed part, or a missing permission */
   #resultsOf(after: string, { request, session }: OpenPop): string[] | null {
     const { access, state } = this.#context;
-    const parts = partsOf(after, request.group);
+    const parts = partsOf(after, request.group, MAX_LIST_BYTES);
     if (parts.length === 0 || parts.length > MAX_LOOKS.parts) return null;
 
     const results: string[] = [];

@@ -16,10 +16,13 @@ const TOPIC = new RegExp(`^[!-~]{1,${MAX_TOPIC_CHARACTERS}}$`);
 const isSound = ({ topic, group, msgId }: NamedJob): boolean =>
   TOPIC.test(topic) && isGroupName(group) && ID.test(msgId);
 
-/** @param after the property of a job @returns no parts if the group does not obey it, or it is damaged */
-export function partsOf(after: string | undefined, group: string): readonly EarlierJob[] {
+/**
+ * @param after the property of a job
+ * @returns no parts if the group does not obey it, it is damaged, or it inflates to more than `maxBytes`
+ */
+export function partsOf(after: string | undefined, group: string, maxBytes?: number): readonly EarlierJob[] {
   try {
-    const parts = isAfterFor(after, group) ? decodeAfter(after).jobs : [];
+    const parts = isAfterFor(after, group) ? decodeAfter(after, maxBytes).jobs : [];
     return parts.every(isSound) ? parts : [];
   } catch {
     return [];

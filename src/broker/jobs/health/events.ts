@@ -73,13 +73,13 @@ export function noteProgress(context: BrokerContext, group: string, topicId: num
 
 type Returned = Pick<PopChangeRequest, 'group' | 'topic' | 'queueId' | 'count' | 'invisibleMs' | 'isWaiting'>;
 
-/** @param id of the checkpoint that the returned jobs have now */
-export function noteReturned(context: BrokerContext, request: Returned, id: number): void {
+/** @param id of the checkpoint that several returned jobs have now */
+export function noteReturned(context: BrokerContext, request: Returned, id?: number): void {
   const { clock, observations, state } = context;
   const { group, topic, queueId, count = 1, invisibleMs, isWaiting = false } = request;
   const topicId = state.topics.named(topic)?.id ?? 0;
   const attempts = attemptsOf(context, group, topicId);
-  const checkpoint = state.pop.queue(group, topicId, queueId)?.checkpoints.get(id);
+  const checkpoint = id === undefined ? undefined : state.pop.queue(group, topicId, queueId)?.checkpoints.get(id);
   attempts.returned += count;
   if (isWaiting && checkpoint?.isSleeping === false) observations.attempts.dependent.add(checkpoint);
   if (!isWaiting && invisibleMs > 0) attempts.postponements.add(count, clock.monotonicMs());

@@ -14,6 +14,7 @@ import type { ServedRequest } from '../by-key/pop-order.ts';
 import type { Checkpoint } from '../state/checkpoints.ts';
 import type { PopQueue, PopQueueAddress } from '../state/pop-queue.ts';
 import { nextStep } from './redelivery.ts';
+import type { Reservation } from './reservations.ts';
 
 /** With more due checkpoints than this, a search by offset finds more that fit together than one by time. */
 const FEW_DUE = 256;
@@ -71,12 +72,13 @@ export function chooseWoken(
   return choices;
 }
 
-/** Retries of one queue, for a pop without fairness. Its attempt reserves their checkpoints. */
+/** Retries of one queue, for a pop without fairness. */
 export class RetryChoice implements Choice {
   readonly queue: QueueState;
   readonly best: number;
   readonly after: readonly number[] = [];
   retries: readonly Checkpoint[];
+  #reservation: Reservation | null = null;
 
   /**
    * @param first is in the choice
@@ -107,16 +109,30 @@ export class RetryChoice implements Choice {
     return this.retries.map(({ baseOffset }) => baseOffset);
   }
 
+  /** Until a read has shown which of them fit into the answer, they hold up lower priorities. */
+  holdIn(reservation: Reservation): void {
+    this.#reservation = reservation;
+    for (const checkpoint of this.retries) reservation.holdCheckpoint(checkpoint, true);
+  }
+
   /** Apply leaves out the jobs whose checkpoints have ended. */
   isValid(): boolean {
     return true;
   }
 
   keep(from: number, to: number): void {
-    this.retries = this.retries.filter(({ baseOffset }) => baseOffset >= from && baseOffset < to);
+    const isKept = ({ baseOffset }: Checkpoint): boolean => baseOffset >= from && baseOffset < to;
+    const isRead = Number.isFinite(to);
+    for (const checkpoint of this.retries) {
+      if (isKept(checkpoint)) this.#reservation?.holdCheckpoint(checkpoint, !isRead);
+      else this.#reservation?.dropCheckpoint(checkpoint);
+    }
+    this.retries = this.retries.filter(isKept);
   }
 
   chargeOnly(): void {}
 
-  release(): void {}
+  release(): void {
+    this.keep(0, 0);
+  }
 }

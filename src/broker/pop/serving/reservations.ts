@@ -24,6 +24,7 @@ export class Reservation {
   readonly queue: QueueState;
   readonly #holdings: Holdings;
   readonly #releases: (() => void)[] = [];
+  readonly #checkpoints = new Set<number>();
   #cursor: number | undefined;
   #isReleased = false;
 
@@ -45,13 +46,18 @@ export class Reservation {
     this.#holdings.queues.set(keyOf(this.queue), this);
   }
 
-  /** @param isSplit only some of its messages are delivered */
+  /** @param isSplit some of its messages may stay visible */
   holdCheckpoint({ id }: Checkpoint, isSplit: boolean): void {
+    assert(!this.#isReleased, 'a released reservation holds nothing');
     const { checkpoints } = this.#holdings;
     const key = keyOf(this.queue);
     const ofQueue = checkpoints.get(key) ?? new Map<number, boolean>();
     checkpoints.set(key, ofQueue.set(id, isSplit));
-    this.onRelease(() => ofQueue.delete(id));
+    this.#checkpoints.add(id);
+  }
+
+  dropCheckpoint({ id }: Checkpoint): void {
+    if (this.#checkpoints.delete(id)) this.#holdings.checkpoints.get(keyOf(this.queue))?.delete(id);
   }
 
   /** For something that is held elsewhere, such as a share of a limit. */
@@ -67,9 +73,10 @@ export class Reservation {
   release(isDelivered: boolean): void {
     assert(!this.#isReleased, 'a reservation is released once');
     this.#isReleased = true;
-    const { queues } = this.#holdings;
+    const { queues, checkpoints } = this.#holdings;
     const key = keyOf(this.queue);
     if (this.#cursor !== undefined && (!isDelivered || queues.get(key) === this)) queues.delete(key);
+    for (const id of this.#checkpoints) checkpoints.get(key)?.delete(id);
     for (const release of this.#releases) release();
   }
 }

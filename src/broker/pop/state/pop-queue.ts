@@ -141,7 +141,7 @@ export class PopQueue {
   }
 
   put(checkpoint: Checkpoint): void {
-    assert(!this.#checkpoints.has(checkpoint.id), 'an entry makes at most one checkpoint in a queue');
+    assert(!this.#checkpoints.has(checkpoint.id), 'the checkpoints of a queue have different ids');
 
     this.#checkpoints.set(checkpoint.id, checkpoint);
     if (checkpoint.isHeld) this.#heldCount++;

@@ -1,4 +1,5 @@
 import { describe, expect, test, vi } from 'vitest';
+import { PopGate } from '../../../../src/broker/controls/pop-gate.ts';
 import { packAfter } from '../../../../src/protocol/after-list.ts';
 import { formatMessageId } from '../../../../src/protocol/message-id.ts';
 import { MAX_LOOKS, type PopResponse } from '../../../../src/protocol/operations/pops.ts';
@@ -138,6 +139,19 @@ describe('a sleeping job', () => {
     const id = flow.request(flow.worker, Op.jobState, { id: idOf(WAITING), topic: 'T', group: 'g' });
     const { groups } = await flow.answer<ResponseBody<'jobState'>>(flow.worker, id);
     expect(JSON.parse(groups?.[0]?.notes?.wait ?? '')).toMatchObject({ ended: 0, remaining: 2 });
+  });
+
+  test('that must be read from a file uses its rate once', async () => {
+    const flow = await Flow.of(1);
+    const limit = { topic: 'T', messages: 2, perMs: 3_600_000, concurrency: 0, part: 0, parts: 1 };
+    flow.ask(flow.worker, Op.groupLimit, { group: 'g', limit });
+    const id = await flow.sleep();
+
+    using charges = vi.spyOn(PopGate.prototype, 'charge');
+    flow.replica.hotFrom = flow.replica.endPosition();
+    flow.finish(0, '1');
+    expect(await flow.answer(flow.worker, id)).toMatchObject({ count: 1 });
+    expect(charges).toHaveBeenCalledTimes(1);
   });
 
   test('stays away from a paused group', async () => {

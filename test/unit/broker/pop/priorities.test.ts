@@ -4,7 +4,8 @@ import type { PopRequest } from '../../../../src/protocol/operations/pops.ts';
 import { Op, type RequestBody } from '../../../../src/protocol/operations.ts';
 import { decodeTopic, encodeTopic } from '../../../../src/routing/record-codec.ts';
 import { resolveTopic } from '../../../../src/routing/topic-routes.ts';
-import { INVISIBLE_MS, offsetsOf, PopBroker } from '../../../tools/support/pop-broker.ts';
+import { makeBatch } from '../../../tools/support/fake-broker.ts';
+import { INVISIBLE_MS, offsetsOf, PopBroker, placesOf } from '../../../tools/support/pop-broker.ts';
 import { changedTopic, deletedTopic } from '../../../tools/support/topic-requests.ts';
 
 /** T has priorities. */
@@ -123,4 +124,21 @@ describe('the record of a topic with priorities', () => {
     const older = { brokerName: 'z', logIndex: 9, record: { ...plain, version: 2 } };
     expect(resolveTopic([older, applied]).route).toMatchObject({ version: 2, priorities: 3 });
   });
+});
+
+test('due retries that do not fit into an answer still go before a lower priority', async () => {
+  const broker = new PriorityBroker(2);
+  const { consumer } = broker;
+  for (let idLow = 0; idLow < 4; idLow++) {
+    broker.sent(broker.session(), 'T', 1, makeBatch({ count: 1, idLow, bodyBytes: 400_000 }));
+    broker.change(consumer, await broker.pop(consumer), idLow, { invisibleMs: 1_000, state: 'failed' });
+  }
+  broker.fill(2, 0);
+  broker.pass(1_000);
+
+  const next = async () => placesOf(await broker.pop(consumer, { maxQueues: 64 }));
+  expect([await next(), await next()]).toEqual([
+    ['1@0', '1@1'],
+    ['1@2', '1@3', '0@0', '0@1'],
+  ]);
 });
