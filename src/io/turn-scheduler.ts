@@ -72,8 +72,8 @@ export class TurnScheduler implements Scheduler {
   #endsAtMs: number | null = null;
   /** The priorities whose waiting work may run: all, unless monitoring rests. */
   #awake: readonly Priority[] = PRIORITIES;
-  /** Rests since monitoring last had no work. */
-  #rests = 0;
+  /** End of the first of the turns in a row that have left work of monitoring; null: the last one has left none. */
+  #monitoringSinceMs: number | null = null;
 
   constructor(clock: Pick<Clock, 'defer'>, stopwatch: Stopwatch) {
     this.#clock = clock;
@@ -120,10 +120,10 @@ export class TurnScheduler implements Scheduler {
 
   /**
    * Asked at the end of a turn that has left work of monitoring.
-   * @param _rests so far, since it last had none
+   * @param _forMs how long it has had work
    * @returns whether it rests until `_wake` is called
    */
-  protected restsMonitoring(_rests: number, _wake: () => void): boolean {
+  protected restsMonitoring(_forMs: number, _wake: () => void): boolean {
     return false;
   }
 
@@ -163,8 +163,14 @@ export class TurnScheduler implements Scheduler {
   };
 
   #offerRest(): void {
-    if (!this.#waits('monitoring')) this.#rests = 0;
-    else if (this.restsMonitoring(this.#rests++, this.#wake)) this.#awake = WITHOUT_MONITORING;
+    if (!this.#waits('monitoring')) {
+      this.#monitoringSinceMs = null;
+      return;
+    }
+
+    const nowMs = this.#stopwatch.nowMs();
+    this.#monitoringSinceMs ??= nowMs;
+    if (this.restsMonitoring(nowMs - this.#monitoringSinceMs, this.#wake)) this.#awake = WITHOUT_MONITORING;
   }
 
   readonly #wake = (): void => {

@@ -14,7 +14,7 @@ const MAX_ACCEPTING_MS = 4;
  */
 const REST_MS = 1;
 /** Longer work then goes on without rests, so that the largest scrapes end before Prometheus gives up. */
-export const MAX_RESTS = 800;
+export const RESTS_FOR_MS = 1_000;
 /** Node publishes each accepted TCP connection here. */
 const ACCEPTED = 'net.server.socket';
 
@@ -63,8 +63,8 @@ export class NodeScheduler extends TurnScheduler {
     super(new NodeClock(), new ClockStopwatch());
   }
 
-  protected override restsMonitoring(rests: number, wake: () => void): boolean {
-    if (rests >= MAX_RESTS) return false;
+  protected override restsMonitoring(forMs: number, wake: () => void): boolean {
+    if (forMs >= RESTS_FOR_MS) return false;
     realTimers.setTimer(REST_MS, wake);
     return true;
   }

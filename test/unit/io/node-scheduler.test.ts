@@ -5,7 +5,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import type { Task } from '../../../src/base/task.ts';
 import { realTimers } from '../../../src/io/node/real-time.ts';
-import { MAX_RESTS, NodeScheduler } from '../../../src/io/node/scheduler.ts';
+import { NodeScheduler, RESTS_FOR_MS } from '../../../src/io/node/scheduler.ts';
 import type { Priority } from '../../../src/io/scheduler.ts';
 import { TURN_MS } from '../../../src/io/turn-scheduler.ts';
 
@@ -91,18 +91,23 @@ test('monitoring rests after each slice, also in the turns of other work, which 
 
 test('long monitoring stops resting, and the next one rests again', async () => {
   const endRest = manualRests();
+  const seen = { nowMs: 0 };
+  const now = vi.spyOn(performance, 'now').mockImplementation(() => seen.nowMs);
+  onTestFinished(() => now.mockRestore());
   const scheduler = new NodeScheduler();
-  const furtherSlices = async (rests: number): Promise<number> => {
+  const slicesAfter = async (restMs: number): Promise<number> => {
     let slices = 0;
     const work = async (): Promise<void> => {
-      for (; slices < rests + 5; slices++) await scheduler.pause('monitoring');
+      for (; slices < 5; slices++) await scheduler.pause('monitoring');
     };
     void work();
-    await nextTurn();
-    for (let rest = 0; rest < rests; rest++) await endRest();
+    for (let turn = 0; turn < 2; turn++) await nextTurn();
+
+    seen.nowMs += restMs;
+    await endRest();
     for (let turn = 0; turn < 10; turn++) await nextTurn();
-    return slices - rests;
+    return slices;
   };
 
-  expect([await furtherSlices(MAX_RESTS), await furtherSlices(2)]).toEqual([5, 1]);
+  expect([await slicesAfter(RESTS_FOR_MS), await slicesAfter(1)]).toEqual([5, 2]);
 });
