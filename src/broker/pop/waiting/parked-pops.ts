@@ -88,7 +88,7 @@ export class ParkedPops {
     const { group } = pop.request;
     let maySpread = isOfIdleWorker(pop);
     const end = new Alarm(() => {
-      const delayMs = maySpread ? this.#takeIdleEnd() : 0;
+      const delayMs = maySpread ? this.#takeIdleEnd(pop) : 0;
       maySpread = false;
       if (delayMs > 0) deadlines.set(end, delayMs);
       else if (this.release(pop)) this.#resume(pop, false);
@@ -104,11 +104,12 @@ export class ParkedPops {
   }
 
   /** @returns ms until the wait of an idle worker ends, whose time is over now */
-  #takeIdleEnd(): number {
+  #takeIdleEnd({ endMs }: OpenPop): number {
     const nowMs = this.#context.clock.monotonicMs();
     const delayMs = Math.max(0, this.#nextIdleEndMs - nowMs) % IDLE_WAITS.maxDelayMs;
     this.#nextIdleEndMs = nowMs + delayMs + IDLE_WAITS.apartMs;
-    return delayMs;
+    // After a stall of the leader, the client has little time left.
+    return Math.min(delayMs, endMs + IDLE_WAITS.maxDelayMs - nowMs);
   }
 
   #lotOf(topicId: number, group: string): ParkingLot {

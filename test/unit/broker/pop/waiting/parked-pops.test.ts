@@ -90,3 +90,11 @@ test.each([
   expect(Math.max(...ended)).toBe(mostAtOnce);
   expect(ended.reduce((sum, count) => sum + count)).toBe(pops);
 });
+
+test('waits of idle workers that a stall has made late are not delayed further', () => {
+  const { clock, woken, hold } = fruitless(Number.POSITIVE_INFINITY);
+  for (let id = 1; id <= 300; id++) hold(id, 'g', 15_000, 'handler');
+  vi.spyOn(clock, 'monotonicMs').mockReturnValue(clock.monotonicMs() + 15_000 + IDLE_WAITS.maxDelayMs);
+  clock.advance(15_000);
+  expect(woken).toHaveLength(300);
+});
