@@ -100,7 +100,14 @@ export const scheduleSet = operation(190, {
   isCreation: true,
   ...change,
   needs: 'handler',
-  request: map({ ...named, timing: scheduleTiming, message: messageTemplate, moved: optional(map(progressFields)) }),
+  request: map({
+    ...named,
+    timing: scheduleTiming,
+    message: messageTemplate,
+    moved: optional(map(progressFields)),
+    /** Of the record that chose this broker group. From feature level 14 on, a newer one refuses a new schedule. */
+    topicVersion: optional(u53),
+  }),
 });
 
 export const schedulePause = operation(191, { ...change, request: map(named) });
@@ -130,6 +137,8 @@ export const scheduleList = operation(196, {
     isBrief: optional(bool),
     /** Only schedules that are overdue by at least this. */
     minOverdueMs: optional(u53),
+    /** For one schedule: the broker group answers only when it has this version of the topic, or a newer one. */
+    topicVersion: optional(u53),
   }),
   response: map({ schedules: list(listedSchedule), hasMore: bool }),
 });

@@ -13,6 +13,13 @@ const progress = { isPaused: flag, lastDueMs: number, nextDueMs: number, waiting
 export const SCHEDULE_COMMANDS = {
   /** `nextDueMs` applies only if the timing is new. */
   scheduleSet: command(190, LevelOf.schedules, { ...named, ...definition, nextDueMs: number }),
+  /** Like scheduleSet, but it creates none if the topic's record is newer than the one that chose this broker group. */
+  scheduleSetBy: command(199, LevelOf.singleSchedules, {
+    ...named,
+    ...definition,
+    nextDueMs: number,
+    topicVersion: number,
+  }),
   schedulePause: command(191, LevelOf.schedules, named),
   scheduleResume: command(192, LevelOf.schedules, { ...named, revision: number, nextDueMs: number }),
   scheduleRun: command(193, LevelOf.schedules, named),

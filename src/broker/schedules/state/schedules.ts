@@ -61,13 +61,14 @@ export class Schedules implements LargeStateTable, CommandHandler<typeof SCHEDUL
   readonly level = LevelOf.schedules;
   /** Counts the applied commands, so that the leader notices them. Not part of the state. */
   changes = 0;
-  readonly #hasTopic: (topicId: number) => boolean;
+  readonly #versionOf: (topicId: number) => number | undefined;
   readonly #featureLevel: () => number;
   readonly #rows = new Map<string, ScheduleRow>();
   #sizeBytes = 0;
 
-  constructor(hasTopic: (topicId: number) => boolean, featureLevel: () => number) {
-    this.#hasTopic = hasTopic;
+  /** @param versionOf of a topic's record; undefined if there is no such topic */
+  constructor(versionOf: (topicId: number) => number | undefined, featureLevel: () => number) {
+    this.#versionOf = versionOf;
     this.#featureLevel = featureLevel;
   }
 
@@ -107,13 +108,18 @@ export class Schedules implements LargeStateTable, CommandHandler<typeof SCHEDUL
 
   handle(command: ScheduleCommand, { index }: AppliedEntry): CommandResult {
     this.changes++;
-    const error = this.#hasTopic(command.topicId) ? this.#apply(command, index) : 'TOPIC_NOT_FOUND';
-    return resultOf(error);
+    const version = this.#versionOf(command.topicId);
+    return resultOf(version === undefined ? 'TOPIC_NOT_FOUND' : this.#apply(command, index, version));
   }
 
-  #apply(command: ScheduleCommand, revision: number): ErrorCode | null {
+  #apply(command: ScheduleCommand, revision: number, version: number): ErrorCode | null {
     const row = this.get(command.topicId, command.name);
     if (command.type === 'scheduleSet') return this.#set(command, row, revision);
+    if (command.type === 'scheduleSetBy') {
+      const { topicVersion, ...set } = command;
+      if (row === undefined && topicVersion < version) return 'TOPIC_CONFLICT';
+      return this.#set({ ...set, type: 'scheduleSet' }, row, revision);
+    }
     if (command.type === 'scheduleAdopt' || command.type === 'scheduleAdoptWithRuns') {
       if (row !== undefined && !row.isMoving) return null;
       const { type: _, waitingRuns: runsAsked, ...adopted } = command;
