@@ -1,0 +1,54 @@
+import { describe, expect, test } from 'vitest';
+import type { LedgerClient } from '../../../src/index.ts';
+import { simulate } from './cluster.ts';
+
+const DELAY_MS = 60_000;
+const REFUSAL = { code: 'GROUP_MODE_CONFLICT', message: expect.stringContaining('cancelDelayed()') };
+
+type Read = (app: LedgerClient, handler: (message: { text(): string }) => void) => Promise<unknown>;
+const AUDIT = { group: 'audit', topic: 'mails', consumeFromWhere: 'first' } as const;
+
+describe.each<[string, Read]>([
+  ['a stream', (app, handler) => app.consumer({ ...AUDIT, handler }).start()],
+  ['a broadcasting group', (app, handler) => app.consumer({ ...AUDIT, messageModel: 'broadcasting', handler }).start()],
+  ['other workers', (app, handler) => app.popConsumer({ ...AUDIT, handler }).start()],
+])('in a topic that is also read by %s', (_, read) => {
+  test('a delayed job is not removed, but can be cancelled for all groups', () =>
+    simulate(1, ['a'], async ({ client, sleep }) => {
+      const app = client();
+      const mails = app.jobs('mails');
+      await mails.create();
+      const kept = await mails.add('kept', { delayMs: DELAY_MS });
+      const cancelled = await mails.add('cancelled', { delayMs: DELAY_MS });
+      await mails.add('one of many', { delayMs: DELAY_MS, tag: 'bulk' });
+      const audited: string[] = [];
+      await read(app, (message) => void audited.push(message.text()));
+      await sleep(1_000);
+
+      await expect(mails.remove(kept)).rejects.toMatchObject(REFUSAL);
+      await expect(mails.removeAll({ all: true })).rejects.toMatchObject(REFUSAL);
+      await expect(mails.removeAll({ all: true, dryRun: true })).rejects.toMatchObject(REFUSAL);
+      await app.admin().cancelDelayed(cancelled.msgId, 'mails');
+      expect(await mails.removeAll({ tag: 'bulk', cancelDelayed: true })).toMatchObject({ removed: 1 });
+      await sleep(2 * DELAY_MS);
+
+      expect(audited).toEqual(['kept']);
+      expect(await mails.removeAll({ all: true })).toMatchObject({ removed: 1 });
+    }));
+});
+
+test('a group that reads another topic, or was deleted, does not prevent the removal of a delayed job', () =>
+  simulate(1, ['a'], async ({ client }) => {
+    const app = client();
+    const mails = app.jobs('mails');
+    await mails.create();
+    const job = await mails.add('x', { delayMs: DELAY_MS });
+    await app.jobs('other').create();
+    const audit = app.consumer({ ...AUDIT, handler() {} });
+    await audit.start();
+    await audit.close();
+    await expect(mails.remove(job)).rejects.toMatchObject(REFUSAL);
+
+    await app.admin().deleteGroup('audit');
+    expect(await mails.remove(job)).toBe(true);
+  }));
