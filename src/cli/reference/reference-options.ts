@@ -1,6 +1,6 @@
 import { SCHEDULE, SCHEDULED_MESSAGE } from '../../client/admin/schedule-definition.ts';
 import { DEFAULT_TOPIC_QUEUES } from '../../client/admin/topics/topic-plan.ts';
-import { JOB_QUEUE_OPTIONS, WORK_DEFAULTS } from '../../client/jobs/job-options.ts';
+import { ADD_FIELDS, JOB_QUEUE_OPTIONS, WORK_DEFAULTS } from '../../client/jobs/job-options.ts';
 import { CREATE_OPTIONS } from '../../client/jobs/queue-creation.ts';
 import { CLIENT_OPTIONS } from '../../client/options/client-fields.ts';
 import { CONSUMER_OPTIONS } from '../../client/options/consumer-fields.ts';
@@ -39,6 +39,13 @@ const SECTIONS: readonly Section[] = [
     notes: { group: "the topic's name", consumeFromWhere: '`first`; required for a second group of workers' },
   },
   { title: 'jobs.create(options)', fields: CREATE_OPTIONS.fields, defaults: { queues: DEFAULT_TOPIC_QUEUES } },
+  {
+    title: 'jobs.add(body, options)',
+    text: 'It also takes the [fields of a message](#producersendmessage), except for `topic` and `body`.',
+    fields: ADD_FIELDS,
+    defaults: { replace: false, afterFailures: 'deadLetter' },
+    notes: { keepResult: 'as in `client.jobs()`' },
+  },
   { title: 'client.producer(options)', fields: PRODUCER_OPTIONS.fields, defaults: PRODUCER_DEFAULTS },
   { title: 'producer.send(message)', fields: MESSAGE.fields, defaults: {} },
   { title: 'producer.request(message, options)', fields: REQUEST_OPTIONS.fields, defaults: REQUEST_DEFAULTS },

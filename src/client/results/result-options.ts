@@ -43,6 +43,7 @@ export const KEEP_RESULT: Field<KeepResult> = {
 };
 const AFTER = list(ADDED_JOB, 'results of add()');
 const AFTER_FAILURES = word(['deadLetter', 'run']);
+export const RESULT_FIELDS = { keepResult: KEEP_RESULT, after: AFTER, afterFailures: AFTER_FAILURES };
 
 export const hasResultOptions = (job: object): boolean =>
   'keepResult' in job || 'after' in job || 'afterFailures' in job;
