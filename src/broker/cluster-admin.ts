@@ -75,7 +75,10 @@ export class ClusterAdminService {
     return {};
   }
 
-  transfer({ target }: RequestBody<'raftTransfer'>, asking: Asking): Answer<'raftTransfer'> {
+  transfer({ target, from }: RequestBody<'raftTransfer'>, asking: Asking): Answer<'raftTransfer'> {
+    const { role, replicaId } = this.#options.hooks.raftStatus();
+    if (role === 'leader' && (from ?? replicaId) !== replicaId) return { target: replicaId };
+
     reportChange(this.#context, asking, 'transfer asked for', { target });
     return this.#options.hooks.transfer(target).then(() => ({ target }));
   }

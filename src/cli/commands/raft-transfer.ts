@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
+import { transferOnce } from '../../client/admin/leadership.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { Op } from '../../protocol/operations.ts';
 import { AdminSession } from '../connection/admin-session.ts';
@@ -44,11 +45,11 @@ async function transfer(context: Context, flags: TransferFlags): Promise<void> {
   using session = await AdminSession.open(context, flags);
   const { brokerName } = session.onlyBroker(flags.group);
   const startMs = performance.now();
-  const { body } = await session.leader(Op.raftTransfer, { target: flags.to }, brokerName);
+  const target = await transferOnce((request) => session.leader(Op.raftTransfer, request, brokerName), flags.to);
   const tookMs = Math.round(performance.now() - startMs);
   // With --to 0 the broker chooses the new leader. Its followers report which one it is.
-  const views = body.target === 0 ? await session.replicas(brokerName) : [];
-  const leader = body.target || (views.find((view) => view.status?.role === 'leader')?.replicaId ?? 0);
+  const views = target === 0 ? await session.replicas(brokerName) : [];
+  const leader = target || (views.find((view) => view.status?.role === 'leader')?.replicaId ?? 0);
   if (flags.json) writeJson(context, { brokerName, leader, tookMs });
   else
     write(context, `replica ${leader === 0 ? '(not known yet)' : leader} leads group ${brokerName} (${tookMs} ms)\n`);

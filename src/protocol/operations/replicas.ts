@@ -81,7 +81,11 @@ export const raftTransfer = operation(42, {
   needs: { cluster: 'Update' },
   answeredBy: 'leader',
   changesLeader: true,
-  request: map({ target: u16 }),
+  request: map({
+    target: u16,
+    /** Any other leader stays, and answers with its own id. */
+    from: optional(u16),
+  }),
   response: map({ target: u16 }),
 });
 
