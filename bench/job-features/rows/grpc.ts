@@ -1,4 +1,5 @@
 /** RocketMQ's official client for Node.js. */
+import type { EventEmitter } from 'node:events';
 import { Producer, SimpleConsumer } from 'rocketmq-client-nodejs';
 import { checkCounts, type Ours } from '../ours.ts';
 import type { Row } from '../row.ts';
@@ -25,6 +26,27 @@ async function optionsOf(ours: Ours) {
   };
 }
 
+/**
+ * Starts a client. Its shutdown() leaves streams without listeners, whose errors would end this process when the
+ * cluster is killed.
+ * @returns the function that shuts it down
+ */
+async function start(client: Producer | SimpleConsumer): Promise<() => Promise<void>> {
+  const streams: EventEmitter[] = [];
+  const createStream = client.createTelemetryStream.bind(client);
+  client.createTelemetryStream = (endpoints) => {
+    const stream = createStream(endpoints);
+    streams.push(stream);
+    return stream;
+  };
+  await client.startup();
+
+  return async () => {
+    await client.shutdown();
+    for (const stream of streams) stream.on('error', () => {});
+  };
+}
+
 export const GRPC_ROWS: readonly Row[] = [
   {
     name: 'grpc-send',
@@ -35,10 +57,10 @@ export const GRPC_ROWS: readonly Row[] = [
       const queue = await ours.newQueue();
       const topic = queue.name;
       const producer = new Producer({ ...(await optionsOf(ours)), topics: [topic] });
-      await producer.startup();
+      const shutDown = await start(producer);
 
       const rate = await rateOfLoops(SENDS, size, (at) => producer.send({ topic, body: Buffer.from(bodyOf(at)) }));
-      await producer.shutdown();
+      await shutDown();
       await checkCounts(queue, { waiting: size });
       return rate;
     },
@@ -56,7 +78,7 @@ export const GRPC_ROWS: readonly Row[] = [
         subscriptions: new Map([[queue.name, '*']]),
         awaitDuration: 1_000,
       });
-      await consumer.startup();
+      const shutDown = await start(consumer);
 
       const done = new Tally(size);
       const receive = async (): Promise<void> => {
@@ -70,7 +92,7 @@ export const GRPC_ROWS: readonly Row[] = [
       const receiving = Promise.all(times(RECEIVERS, receive));
       const rate = await rateOf(size, () => Promise.race([done.complete, receiving]));
       await receiving;
-      await consumer.shutdown();
+      await shutDown();
 
       done.check();
       await checkCounts(queue);
