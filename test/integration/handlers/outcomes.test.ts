@@ -68,7 +68,7 @@ describe.each(WITH_BATCHES)('$name', (kind) => {
       let calls = 0;
       return (messages) => Promise.allSettled(messages.map(() => sleep(calls++ === 0 ? 1 : 11_000)));
     });
-    expect(seen).toEqual({ errors: [], warnings: [expect.stringContaining('.catch(message.fail)')] });
+    expect(seen).toEqual({ errors: [], warnings: [expect.stringContaining('.catch(job.fail)')] });
   });
 
   test('does not warn of Promise.all()', async () => {

@@ -1,0 +1,91 @@
+/** What worked with 0.7.0 and no longer does says what to change, and where the changelog has that step. */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, test, vi } from 'vitest';
+import { readConfig } from '../../../src/config.ts';
+import { LedgerClient } from '../../../src/index.ts';
+import { refuseUnchosenAccess } from '../../../src/server/process/exposure.ts';
+import { startTestBroker, type TestBroker } from '../../../src/testing.ts';
+
+const CHANGELOG = readFileSync(join(import.meta.dirname, '../../../CHANGELOG.md'), 'utf8');
+
+/** It rejects with the first error that the program's author would see. */
+type Program = (client: LedgerClient, topic: string) => Promise<unknown>;
+
+/** Each has the words that both its error and its step must have. The first three are examples of 0.7.0's manual. */
+const PROGRAMS: readonly (readonly [name: string, words: string, run: Program])[] = [
+  [
+    'a loop without ack()',
+    '`await message.ack()`',
+    async (client, topic) => {
+      await client.producer().send({ topic, body: 'o-1' });
+      for await (const message of client.consumer({ group: topic, topic })) message.text();
+    },
+  ],
+  [
+    'a batch with Promise.allSettled()',
+    'Promise.all(jobs.map((job) => send(job).catch(job.fail)))',
+    async (client, topic) => {
+      const { promise, reject } = Promise.withResolvers();
+      using _warnings = vi.spyOn(console, 'warn').mockImplementation(reject);
+      await client.jobs(topic).add('ann');
+      await client.jobs(topic).work({ batchHandler: (jobs) => Promise.allSettled(jobs) });
+      await promise;
+    },
+  ],
+  [
+    'a batch that returns results',
+    'job.ack',
+    async (client, topic) => {
+      const queue = client.jobs(topic);
+      await queue.work({ batchHandler: (jobs) => jobs.map((job) => job.text()), onError: () => {} });
+      return queue.result(await queue.add('ann', { keepResult: true }));
+    },
+  ],
+  [
+    'a low ackIndex',
+    '`await message.ack()` for each finished message, and throw to retry the others',
+    async (client, topic) => {
+      const { promise, reject } = Promise.withResolvers();
+      await client.producer().send({ topic, body: 'o-1' });
+      const batchHandler = (_: unknown, context: object): void => void Object.assign(context, { ackIndex: -1 });
+      await client.consumer({ group: topic, topic, batchHandler, onError: reject }).start();
+      return promise;
+    },
+  ],
+  [
+    'a batch with two ordering keys',
+    'sendMany()',
+    (client, topic) => client.producer().sendBatch(['a', 'b'].map((key) => ({ topic, orderingKey: key, body: key }))),
+  ],
+  [
+    'options after a message',
+    'into each message',
+    (client, topic) => client.producer().send({ topic, body: '' }, { delayMs: 5 }),
+  ],
+  ['a Set in a body', '[...', (client, topic) => client.producer().send({ topic, body: { tags: new Set('a') } })],
+  [
+    'an open broker',
+    'LEDGERMQ_CLIENT_ACCESS=open',
+    async () => refuseUnchosenAccess(readConfig({ flags: { host: '::' } })),
+  ],
+];
+
+let broker: TestBroker;
+beforeAll(async () => {
+  broker = await startTestBroker();
+});
+afterAll(() => broker.stop());
+
+/** The first section with this heading, which is the one under "What you must change". */
+const sectionOf = (heading: string): string =>
+  CHANGELOG.split(/^#+ /m).find((section) => section.startsWith(`${heading}\n`)) ?? '';
+
+test.for(PROGRAMS)('%s is led to its step in the changelog', async ([name, words, run]) => {
+  await using client = new LedgerClient({ endpoints: broker.endpoint });
+  const text = await run(client, name.replaceAll(/\W/g, '-')).then(() => 'no error', String);
+
+  expect(text).toContain(words);
+  expect(text).toMatch(/see ".+" in ledgermq's CHANGELOG\.md/);
+  expect(sectionOf(/see "(.+)"/.exec(text)?.[1] ?? '')).toContain(words);
+});
