@@ -6,6 +6,7 @@ const SECTIONS = {
   handlers: 'Handlers and consumers',
   senders: 'Senders and other calls',
   databases: 'Databases and transactions',
+  topics: 'Topics and broker groups',
 } as const;
 
 type Section = keyof typeof SECTIONS;

@@ -153,3 +153,20 @@ test('an import says so if the brokers cannot remember it', SLOW, async () => {
   expect(ran).toMatchObject({ exit: 0, stderr: expect.stringContaining('below feature level 14') });
   expect((await piped('recorded', linesOf(1))).stderr).not.toContain('feature level');
 });
+
+test('salvaged delayed messages are refused while they wait in a drained broker group', SLOW, async () => {
+  await cluster.json('topic', 'create', 'reminders', '--group', 'a,c', '--queues', '1');
+  const line = (brokerName: string, deliverAtMs: number): string =>
+    `${JSON.stringify({ brokerName, queueId: 0, offset: null, body: 'pay', deliverAtMs })}\n`;
+  const waiting = line('c', Date.now() + DAY_MS);
+  await cluster.json('cluster', 'drain', 'c');
+  onTestFinished(async () => void (await cluster.json('cluster', 'drain', 'c', '--undo')));
+
+  expect(await piped('reminders', waiting)).toMatchObject({
+    exit: 1,
+    stderr: expect.stringMatching(/nothing was sent.*cluster remove c.*--again.*CHANGELOG\.md/s),
+  });
+  expect(await piped('reminders', waiting, '--again')).toMatchObject({ exit: 0 });
+  expect(await piped('reminders', line('c', Date.now() - DAY_MS))).toMatchObject({ exit: 0 });
+  expect(await piped('reminders', line('a', Date.now() + DAY_MS))).toMatchObject({ exit: 0 });
+});
