@@ -5,7 +5,8 @@ import { type Cluster, simulate } from '../../jobs/cluster.ts';
 
 const MIB = 2 ** 20;
 const RETENTION = { retentionBytes: 32 * MIB };
-const REFUSAL = /^BAD_REQUEST: consumer group billing is new in topic orders, .* 2 stored messages.*'first'.*'last'/;
+const REFUSAL =
+  /^BAD_REQUEST: consumer group billing is new in topic orders, .* 2 stored messages.*'first'.*'last'.*CHANGELOG/;
 
 interface Options {
   readonly group: string;
