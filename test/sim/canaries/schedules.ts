@@ -20,7 +20,8 @@ export const SCHEDULE_CANARIES: readonly Canary[] = [
           ) {
             // White space in the JSON makes every timing count as a new one.
             const timing = command.timing + ' '.repeat(entry.index % 7);
-            return original.call(this, command.type === 'scheduleSet' ? { ...command, timing } : command, entry);
+            const isSet = command.type === 'scheduleSet' || command.type === 'scheduleSetBy';
+            return original.call(this, isSet ? { ...command, timing } : command, entry);
           },
       ),
   },
