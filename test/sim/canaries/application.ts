@@ -1,8 +1,10 @@
 import { ClientCore } from '../../../src/client/client-core.ts';
+import { Op, type RequestBody } from '../../../src/protocol/operations.ts';
 import { GENERAL } from '../../application/director.ts';
 import { bulks } from '../../application/features/bulks.ts';
 import { longBatches } from '../../application/features/long-batches.ts';
-import { cutOffWorkers } from '../../application/simulated/incidents.ts';
+import { outages } from '../../application/features/outages.ts';
+import { cutOffWorkers, deployment } from '../../application/simulated/incidents.ts';
 import { simulateApplication } from '../../application/simulated/run.ts';
 import { type Canary, patch } from './canary.ts';
 
@@ -13,6 +15,16 @@ async function cutOff(seed: number): Promise<void> {
   await simulateApplication(seed, {
     features: [{ ...bulks, pauseMs: 10_000 }, longBatches],
     story: (scene) => scene.director.workThrough([cutOffWorkers(scene)]),
+  });
+}
+
+async function failTogether(seed: number): Promise<void> {
+  await simulateApplication(seed, {
+    features: [{ ...outages, pauseMs: 0 }],
+    kinds: ['mails'],
+    readers: [],
+    hardware: { replicas: 1, hasStandby: false },
+    story: (scene) => scene.director.workThrough([deployment(scene)]),
   });
 }
 
@@ -50,6 +62,19 @@ export const APPLICATION_CANARIES: readonly Canary[] = [
       changeRequests((brokerName, op, body, ...rest) => {
         const reserves = 'invisibleMs' in body && body.invisibleMs === 70_000;
         return [brokerName, op, reserves ? { ...body, invisibleMs: 55_000 } : body, ...rest];
+      }),
+  },
+  {
+    name: 'jobs that fail together get the shortest of their delays',
+    breaks: outages.promise,
+    caughtBy: [outages.promise],
+    scenario: failTogether,
+    plant: () =>
+      changeRequests((brokerName, op, body, ...rest) => {
+        if (op !== Op.popRelease) return [brokerName, op, body, ...rest];
+        const { jobs } = body as RequestBody<'popRelease'>;
+        const invisibleMs = Math.min(...jobs.map((job) => job.invisibleMs));
+        return [brokerName, op, { ...body, jobs: jobs.map((job) => ({ ...job, invisibleMs })) }, ...rest] as Request;
       }),
   },
 ];
