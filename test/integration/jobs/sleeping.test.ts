@@ -275,22 +275,28 @@ describe('at the limits on checkpoints', () => {
     }));
 });
 
-test.each(['a', 'b'])('a retry runs although the topic of its finished parts in broker group %s is gone', (home) =>
-  flows(home, async ({ app, steps, parts, sleep }) => {
-    const job = await steps.add('x', { after: [await parts.add('x')] });
-    await steps.work(
-      ({ attempts }) => {
-        if (attempts === 0) throw new Error('down');
-      },
-      { ...QUIET, retryBackoffBaseMs: 60_000, retryJitter: false },
-    );
-    await sleep(5_000);
-    const worker = await parts.work(() => 1);
-    await sleep(5_000);
-    await worker.close();
+test.each([
+  ['a', 5_000],
+  ['b', 5_000],
+  ['a', 0],
+])(
+  'a retry runs although the topic of its parts in broker group %s is gone, which it awaited for %i ms',
+  (home, waitMs) =>
+    flows(home, async ({ app, steps, parts, sleep }) => {
+      const job = await steps.add('x', { after: [await parts.add('x')] });
+      await steps.work(
+        ({ attempts }) => {
+          if (attempts === 0) throw new Error('down');
+        },
+        { ...QUIET, retryBackoffBaseMs: 60_000, retryJitter: false },
+      );
+      await sleep(waitMs);
+      const worker = await parts.work(() => 1);
+      await sleep(5_000);
+      await worker.close();
 
-    await app.admin().deleteTopic('parts');
-    await sleep(120_000);
-    expect(await steps.state(job)).toMatchObject({ state: 'finished' });
-  }),
+      await app.admin().deleteTopic('parts');
+      await sleep(120_000);
+      expect(await steps.state(job)).toMatchObject({ state: 'finished' });
+    }),
 );
