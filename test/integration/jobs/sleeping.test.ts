@@ -300,3 +300,13 @@ test.each([
       expect(await steps.state(job)).toMatchObject({ state: 'finished' });
     }),
 );
+
+test('each step of a chain has both ends of the long error of its first part', () =>
+  flows('a', async ({ steps, parts }) => {
+    const first = await steps.add('x', { after: [await parts.add('x')] });
+    const second = await steps.add('x', { after: [first] });
+    await steps.work(() => 1, QUIET);
+    await parts.work(() => Promise.reject(new NonRetryableError(`GET ${'x'.repeat(470)} status 503`)), QUIET);
+
+    for (const job of [first, second]) expect((await steps.outcome(job)).reason).toMatch(/: GET x+…x+ status 503$/);
+  }));
