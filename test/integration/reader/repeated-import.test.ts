@@ -154,10 +154,11 @@ test('an import says so if the brokers cannot remember it', SLOW, async () => {
   expect((await piped('recorded', linesOf(1))).stderr).not.toContain('feature level');
 });
 
+const line = (brokerName: string, deliverAtMs: number): string =>
+  `${JSON.stringify({ brokerName, queueId: 0, offset: null, body: 'pay', deliverAtMs })}\n`;
+
 test('salvaged delayed messages are refused while they wait in a drained broker group', SLOW, async () => {
   await cluster.json('topic', 'create', 'reminders', '--group', 'a,c', '--queues', '1');
-  const line = (brokerName: string, deliverAtMs: number): string =>
-    `${JSON.stringify({ brokerName, queueId: 0, offset: null, body: 'pay', deliverAtMs })}\n`;
   const waiting = line('c', Date.now() + DAY_MS);
   await cluster.json('cluster', 'drain', 'c');
   onTestFinished(async () => void (await cluster.json('cluster', 'drain', 'c', '--undo')));
@@ -166,7 +167,26 @@ test('salvaged delayed messages are refused while they wait in a drained broker 
     exit: 1,
     stderr: expect.stringMatching(/nothing was sent.*cluster remove c.*--again.*CHANGELOG\.md/s),
   });
+  expect(await piped('reminders', line('a', Date.now() + DAY_MS) + waiting)).toMatchObject({ exit: 1 });
   expect(await piped('reminders', waiting, '--again')).toMatchObject({ exit: 0 });
   expect(await piped('reminders', line('c', Date.now() - DAY_MS))).toMatchObject({ exit: 0 });
   expect(await piped('reminders', line('a', Date.now() + DAY_MS))).toMatchObject({ exit: 0 });
+});
+
+test('salvaged delayed messages of a lost broker group are imported after its forced removal', SLOW, async () => {
+  const own = await TestCluster.start({}, { groups: 2, replicas: 1 });
+  onTestFinished(() => own.stop());
+  const env = { LEDGERMQ_ENDPOINT: own.local.endpoints.join() };
+  const waiting = line('b', Date.now() + DAY_MS);
+  const imported = (): Promise<Ran> => cli(['message', 'import', 'reminders', '-'], env, waiting);
+  await own.json('topic', 'create', 'reminders', '--group', 'a,b', '--queues', '1');
+  await own.json('cluster', 'drain', 'b');
+  await own.local.killGroup('b');
+
+  expect(await imported()).toMatchObject({
+    exit: 1,
+    stderr: expect.stringContaining('If b is lost, run `ledgermq cluster remove b --force` first'),
+  });
+  await own.json('cluster', 'remove', 'b', '--force');
+  expect(await imported()).toMatchObject({ exit: 0, stdout: 'imported 1 message into reminders\n' });
 });
