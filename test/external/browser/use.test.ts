@@ -590,6 +590,15 @@ test('a viewer without the action gets the command that ends a running job', asy
   expect(await page.getByRole('dialog').locator('code').textContent()).toBe(command);
 });
 
+test.each(['Remove…', 'Remove all…'])('the command of “%s” works for delayed jobs of a shared topic', async (name) => {
+  const pop = { waiting: 0, inProgress: 0, retrying: 0, consumers: [], consumerCount: 0, messages: [] };
+  host.answers.group = { ...ANSWERS.group, pop };
+  host.answers.jobs = { ...ANSWERS.jobs, state: 'delayed', allowed: [] };
+  await open('jobs/billing?state=delayed');
+  await page.getByRole('button', { name }).first().click();
+  expect(await page.getByRole('dialog').locator('code').textContent()).toMatch(/ --cancel-delayed$/);
+});
+
 test('a group that pops shows its jobs first, then its workers and blocked keys, and its queues on request', async () => {
   const counts = { inProgress: 1, delivered: 9, acknowledged: 0, expired: 8 };
   const consumers = [

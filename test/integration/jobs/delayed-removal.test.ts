@@ -1,9 +1,13 @@
 import { describe, expect, test } from 'vitest';
+import { openCore } from '../../../src/client/open-core.ts';
+import { removeJob } from '../../../src/dashboard/actions/jobs.ts';
+import { clusterOf } from '../../../src/dashboard/cluster.ts';
+import { sourcesOf } from '../../../src/dashboard/sources.ts';
 import type { LedgerClient } from '../../../src/index.ts';
 import { simulate } from './cluster.ts';
 
 const DELAY_MS = 60_000;
-const REFUSAL = { code: 'GROUP_MODE_CONFLICT', message: expect.stringContaining('cancelDelayed()') };
+const REFUSAL = { code: 'GROUP_MODE_CONFLICT', message: expect.stringMatching(/cancelDelayed\(\).*CHANGELOG/) };
 
 type Read = (app: LedgerClient, handler: (message: { text(): string }) => void) => Promise<unknown>;
 const AUDIT = { group: 'audit', topic: 'mails', consumeFromWhere: 'first' } as const;
@@ -21,6 +25,7 @@ describe.each<[string, Read]>([
       const kept = await mails.add('kept', { delayMs: DELAY_MS });
       const cancelled = await mails.add('cancelled', { delayMs: DELAY_MS });
       await mails.add('one of many', { delayMs: DELAY_MS, tag: 'bulk' });
+      await mails.add('by its key', { delayMs: DELAY_MS, dedupKey: 'k' });
       const audited: string[] = [];
       await read(app, (message) => void audited.push(message.text()));
       await sleep(1_000);
@@ -30,6 +35,7 @@ describe.each<[string, Read]>([
       await expect(mails.removeAll({ all: true, dryRun: true })).rejects.toMatchObject(REFUSAL);
       await app.admin().cancelDelayed(cancelled.msgId, 'mails');
       expect(await mails.removeAll({ tag: 'bulk', cancelDelayed: true })).toMatchObject({ removed: 1 });
+      expect(await mails.remove({ dedupKey: 'k' }, { cancelDelayed: true })).toBe(true);
       await sleep(2 * DELAY_MS);
 
       expect(audited).toEqual(['kept']);
@@ -51,4 +57,32 @@ test('a group that reads another topic, or was deleted, does not prevent the rem
 
     await app.admin().deleteGroup('audit');
     expect(await mails.remove(job)).toBe(true);
+  }));
+
+test('removeAll() fails if only one of the broker groups has a delayed job', () =>
+  simulate(1, ['a', 'b'], async ({ client }) => {
+    const app = client();
+    await app.admin().createTopic('mails', { queues: 1 }, ['a', 'b']);
+    const mails = app.jobs('mails');
+    await mails.register();
+    await mails.add('x', { delayMs: DELAY_MS });
+    await app.consumer({ ...AUDIT, handler() {} }).start();
+
+    await expect(mails.removeAll({ all: true })).rejects.toMatchObject(REFUSAL);
+    expect(await mails.removeAll({ all: true, cancelDelayed: true })).toMatchObject({ removed: 1, failed: [] });
+  }));
+
+test('the dashboard cancels a delayed job for all groups only if its dialog has said so', () =>
+  simulate(1, ['a'], async ({ client, options }) => {
+    const app = client();
+    const mails = app.jobs('mails');
+    await mails.create();
+    const { msgId } = await mails.add('x', { delayMs: DELAY_MS });
+    await app.consumer({ ...AUDIT, handler() {} }).start();
+    const sources = sourcesOf(clusterOf(openCore(options, 'dashboard'), []));
+    const job = { group: 'mails', topic: 'mails', msgId };
+
+    await expect(removeJob(sources, job)).rejects.toMatchObject(REFUSAL);
+    await removeJob(sources, { ...job, isDelayed: true });
+    expect(await mails.counts()).toMatchObject({ delayed: 0 });
   }));

@@ -160,6 +160,11 @@ export class Groups {
     return this.#sorted.slice();
   }
 
+  /** The groups that have members, sorted by name. */
+  withMembers(): GroupState[] {
+    return this.#sorted.filter(({ members }) => members.size > 0);
+  }
+
   /** The groups from this name on, sorted by name. */
   from(name: string): GroupState[] {
     return this.#sorted.slice(this.#placeOf(name));
@@ -565,7 +570,7 @@ export class Groups {
    */
   renewEpochs(index: number): string[] {
     const token = this.#tokens.of(index);
-    const groups = this.#sorted.filter(({ members }) => members.size > 0);
+    const groups = this.withMembers();
     for (const group of groups) {
       group.epoch = token;
       for (const queue of group.owned.values()) {
@@ -588,7 +593,7 @@ export class Groups {
 
   /** Removes all members of all groups. @returns sorted names of the groups that had any */
   endMemberships(index: number): string[] {
-    const groups = this.#sorted.filter(({ members }) => members.size > 0);
+    const groups = this.withMembers();
     for (const group of groups) {
       group.members.clear();
       group.epoch = this.#tokens.of(index);

@@ -10,7 +10,7 @@ import { Dialog, Failed, useAction } from '../dialog.ts';
 import { Name } from '../elements.ts';
 import { ActionButton } from '../view.ts';
 import { BulkDialog } from './bulk.ts';
-import { type JobList, mainButton, RETRY_TEXT } from './jobs.ts';
+import { cancelFlagOf, type JobList, mainButton, RETRY_TEXT } from './jobs.ts';
 import { type Fact, facts, finish, type ListDialogProps } from './list-dialog.ts';
 
 type Selection = Pick<Actions['previewRemove']['request'], 'state' | 'narrowing'>;
@@ -48,7 +48,7 @@ export function RemoveAllButton(props: JobList & Selection): JSX.Element {
     action: 'removeJobs',
     isDanger: true,
     answer,
-    command: `ledgermq group remove-jobs ${shellWord(group)} --topic ${shellWord(answer.topic)} --state ${state}${flags}`,
+    command: `ledgermq group remove-jobs ${shellWord(group)} --topic ${shellWord(answer.topic)} --state ${state}${flags}${cancelFlagOf(state)}`,
     dialog: (onClose) => h(RemoveDialog, { ...props, onClose }),
   });
 }

@@ -24,6 +24,9 @@ interface OneJob extends Omit<JobList, 'answer'> {
 const flagsOf = ({ group, answer }: Omit<OneJob, 'job'>): string =>
   `--topic ${shellWord(answer.topic)} --group ${shellWord(group)}`;
 
+/** The dialogs cancel a delayed job for all groups, so the commands in their place must do that, too. */
+export const cancelFlagOf = (state: JobsPage['state']): string => (state === 'delayed' ? ' --cancel-delayed' : '');
+
 /** “Run now”, “Remove” and “End”, as far as the state of the list allows them. */
 export function JobButtons({ job, isSmall, ...list }: OneJob & { readonly isSmall: boolean }): JSX.Element {
   const { answer } = list;
@@ -46,7 +49,7 @@ export function JobButtons({ job, isSmall, ...list }: OneJob & { readonly isSmal
       label: 'Remove…',
       isDanger: true,
       action: 'removeJob',
-      command: `ledgermq message remove ${job.msgId} ${flagsOf(list)}`,
+      command: `ledgermq message remove ${job.msgId} ${flagsOf(list)}${cancelFlagOf(answer.state)}`,
       dialog: (onClose) => h(RemoveDialog, { ...list, job, onClose }),
     }),
   );

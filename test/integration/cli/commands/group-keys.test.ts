@@ -122,6 +122,28 @@ test('an operator removes a flood; the whole queue needs --all, and a filter nee
   });
 }, 60_000);
 
+test('delayed jobs of a topic that another group reads are removed only with --cancel-delayed', async () => {
+  const broker = await SecureBroker.start();
+  onTestFinished(() => broker.stop());
+  const hooks = broker.client.jobs('hooks');
+  await hooks.create();
+  const { msgId } = await hooks.add('one', { delayMs: 3_600_000 });
+  await hooks.add('other', { delayMs: 3_600_000 });
+  await broker.client.consumer({ group: 'audit', topic: 'hooks', consumeFromWhere: 'first', handler() {} }).start();
+
+  for (const command of [
+    ['message', 'remove', msgId, '--topic', 'hooks', '--group', 'hooks'],
+    ['group', 'remove-jobs', 'hooks', '--state', 'delayed'],
+  ]) {
+    expect(await broker.cli(...command)).toMatchObject({
+      exit: 1,
+      stderr: expect.stringContaining('--cancel-delayed'),
+    });
+    expect(await broker.cli(...command, '--cancel-delayed')).toMatchObject({ exit: 0 });
+  }
+  expect(await hooks.counts()).toMatchObject({ delayed: 0 });
+}, 60_000);
+
 test('a command that takes the name of the group for its topic says so if there is no such topic', async () => {
   const broker = await SecureBroker.start();
   onTestFinished(() => broker.stop());

@@ -22,6 +22,21 @@ scenario('a bulk keeps bodies and options, and its key stores it once', async ({
   expect((await http.call('GET videos/jobs?dedupKey=7')).json).toMatchObject({ msgId: jobs[1].msgId });
 });
 
+scenario(
+  'a delayed job of a topic that another group reads is removed only with cancelDelayed',
+  async ({ http, app }) => {
+    const path = 'videos/jobs?dedupKey=7';
+    await http.call(`POST ${path}&delayMs=1h`);
+    await app.consumer({ group: 'audit', topic: 'videos', consumeFromWhere: 'first', handler() {} }).start();
+
+    expect((await http.call(`DELETE ${path}`)).json).toMatchObject({
+      status: 409,
+      detail: expect.stringContaining('?cancelDelayed'),
+    });
+    expect(await http.call(`DELETE ${path}&cancelDelayed`)).toMatchObject({ status: 204 });
+  },
+);
+
 scenario('a job replaces the one with its key, but not under an Idempotency-Key', async ({ http, take }) => {
   await http.call('POST videos/jobs?dedupKey=k&delayMs=365d', 'delayed');
   expect(await http.call('POST videos/jobs?dedupKey=k&replace=true', 'single')).toMatchObject({ status: 201 });

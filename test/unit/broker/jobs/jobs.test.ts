@@ -1,4 +1,5 @@
-import { describe, expect, onTestFinished, test } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { GroupState } from '../../../../src/broker/groups/state/groups.ts';
 import { StateLimits } from '../../../../src/broker/limits.ts';
 import { dedupProperties } from '../../../../src/protocol/dedup.ts';
 import { formatMessageId } from '../../../../src/protocol/message-id.ts';
@@ -263,6 +264,17 @@ describe('removal', () => {
     expect(offsetsOf(await jobs.pop({ group: 'other' }))).toHaveLength(7);
     await jobs.ask(Op.groupDelete, { group: 'g', deadLetters: true });
     expect(offsetsOf(await jobs.pop())).toHaveLength(7);
+  });
+
+  test('of a delayed job does not look at the offsets of groups that read other topics', async () => {
+    const jobs = new Jobs(1, { deferral: { flag: BatchFlag.delayMs, delay: 10 } });
+    jobs.place('g', 0);
+    const other = new GroupState('other');
+    jobs.state.groups.restore(other);
+    const look = vi.spyOn(other.offsets, 'size', 'get');
+
+    expect(await jobs.remove(0)).toBe(true);
+    expect(look).not.toHaveBeenCalled();
   });
 
   test.each(['delayMs', 'delayLevel'] as const)('of a job with %s is still known after its time', async (kind) => {
