@@ -1,5 +1,5 @@
 import { assert } from '../../base/assert.ts';
-import { ERRORS, errorCodeOf, LedgerError } from '../../protocol/errors.ts';
+import { ERRORS, type ErrorCode, errorCodeOf, LedgerError } from '../../protocol/errors.ts';
 import { parseMessageId } from '../../protocol/message-id.ts';
 import { MAX_SEND_PARTS, ReplicationMode, type SendResult } from '../../protocol/operations/send.ts';
 import type { SendOp } from '../../protocol/operations.ts';
@@ -17,6 +17,8 @@ const REMEMBERED_PARTS = 8;
 /** The copies of one request. A larger copy is sent alone. */
 const MAX_REQUEST_BYTES = 512 * 1024;
 const FORGOTTEN = ERRORS.DUPLICATE_FORGOTTEN.number;
+/** A broker may refuse one part with these, and accept others for its queue. */
+const OF_ONE_COPY: ReadonlySet<ErrorCode> = new Set(['MESSAGE_TOO_LARGE', 'NO_PERMISSION', 'BAD_REQUEST']);
 
 /** A message that keeps its id when it is stored again. */
 export interface Copy {
@@ -30,6 +32,20 @@ export interface Copy {
 /** The queue for a copy, and the route that has chosen it for an ordering key. */
 export interface CopyTarget extends MessageQueue {
   readonly routeVersion?: number;
+}
+
+/** The refusal of one copy, which was not stored. */
+export class CopyRefusal extends LedgerError {
+  readonly #message: BatchMessage;
+
+  constructor({ code, detail }: LedgerError, { message }: Copy) {
+    super(code, detail);
+    this.#message = message;
+  }
+
+  concerns({ message }: Copy): boolean {
+    return message === this.#message;
+  }
 }
 
 /** The batches of one epoch in one queue. */
@@ -156,6 +172,8 @@ export class CopySender {
         errorCodeOf(first.error),
         first.cause ?? `${topic}: replay of ${copies[0]?.msgId}`,
       );
+      if (OF_ONE_COPY.has(failure.code)) throw new CopyRefusal(failure, copies[0] as Copy);
+
       const isThrottled = failure.code === 'QUOTA_EXCEEDED';
       if (!(isRetried(failure) || isThrottled) || clock.monotonicMs() >= deadlineAt) throw failure;
       await this.#core.sleep(isThrottled ? Math.min(first.logTimeMs, COPY_TIMEOUT_MS) : RETRY_MS);

@@ -1,3 +1,4 @@
+import { isUint8Array } from 'node:util/types';
 import { ownCopy } from '../../base/bytes.ts';
 import { ERRORS, LedgerError } from '../../protocol/errors.ts';
 import { checkSendTopicName, isDlqTopic, isRetryTopic, topicNotFound } from '../../protocol/names.ts';
@@ -91,9 +92,9 @@ export function replayOf(letter: DeadLetter, group: string, given: DeadLetterCha
   const isForOwnGroup = changes.ownGroupOnly ?? ownGroupOnly ?? topic === letter.origin.topic;
   const message = replayMessage(letter, topic, changes, isForOwnGroup ? group : null);
   checkTarget(topic);
-  // The copy waits for its page, and the caller may reuse its bytes meanwhile.
-  const body = changes.body instanceof Uint8Array ? ownCopy(message.body) : message.body;
-  return { letter, msgId: letter.msgId, topic, message: { ...message, body } };
+  // The copy waits for its page, and the caller may reuse its bytes and its keys meanwhile.
+  const body = isUint8Array(changes.body) ? ownCopy(message.body) : message.body;
+  return { letter, msgId: letter.msgId, topic, message: { ...message, body, keys: [...message.keys] } };
 }
 
 /** Sends a page of dead letters again, and marks them afterwards. */

@@ -1,19 +1,22 @@
 /**
  * Stores the copies of a page of dead letters, for retries and replays. The queues get their copies at the same time.
- * Each queue gets them in the order of the page, and so does each ordering key.
+ * Each queue gets them in the order of the page, and so does each ordering key. A letter that fails holds back
+ * only those that must follow it (`failed-letters.ts`).
  */
-import type { ClientCore } from '../client-core.ts';
+import { LedgerError } from '../../protocol/errors.ts';
+import { type ClientCore, isRetried } from '../client-core.ts';
 import type { MessageQueue } from '../message-queue.ts';
-import { COPY_TIMEOUT_MS, type Copy, type CopyTarget, queueNameOf } from './copy-sender.ts';
+import { COPY_TIMEOUT_MS, type Copy, CopyRefusal, type CopyTarget, queueNameOf } from './copy-sender.ts';
 import type { DeadLetter } from './dead-letter.ts';
 import { isSealed } from './dead-letter-queue.ts';
+import { FailedLetters } from './failed-letters.ts';
 import { partsOf } from './flow-order.ts';
 
 const AGAIN_MS = 200;
 /** The queue of an ordering key costs a request. */
 const PLACED_TOGETHER = 256;
 
-/** The outcome of each letter, or the error that has stopped its queue. The latter may have left a copy. */
+/** The outcome of each letter, or its error. The latter may have left a copy. */
 export type PageEnds<T> = Map<DeadLetter, PromiseSettledResult<T>>;
 
 export interface LetterCopy extends Copy {
@@ -33,61 +36,120 @@ interface Placed<C> {
 }
 
 /** Resolves when each letter has an end. @param newAttempt is called again while keys move */
-export async function storeCopies<C extends LetterCopy, T>(
+export function storeCopies<C extends LetterCopy, T>(
   core: ClientCore,
   group: string,
   copies: readonly C[],
   ends: PageEnds<T>,
   newAttempt: () => CopyAttempt<C>,
 ): Promise<void> {
-  const { clock } = core.io;
-  let deadlineAt: number | undefined;
-  const mayWait = (): boolean => {
-    deadlineAt ??= clock.monotonicMs() + COPY_TIMEOUT_MS;
-    return clock.monotonicMs() < deadlineAt;
-  };
-  const isOpen = ({ letter }: C): boolean => !ends.has(letter);
-  const fail = (failed: readonly C[], reason: unknown): void => {
-    for (const { letter } of failed.filter(isOpen)) ends.set(letter, { status: 'rejected', reason });
-  };
+  return new PageCopies(core, group, copies, ends).store(newAttempt);
+}
 
-  for (let left = copies; left.length > 0; left = left.filter(isOpen)) {
-    const attempt = newAttempt();
-    let mustWait = false;
-    const failures: unknown[] = [];
-    const stop = (stopped: readonly C[], error: unknown): void => {
-      if (isSealed(error) && mayWait()) mustWait = true;
-      else {
-        fail(stopped, error);
-        failures.push(error);
+class PageCopies<C extends LetterCopy, T> {
+  readonly #core: ClientCore;
+  readonly #group: string;
+  readonly #copies: readonly C[];
+  readonly #ends: PageEnds<T>;
+  /** By queueNameOf(), or by the name of a broker group that is silent. Each further round would wait as long again. */
+  readonly #stopped = new Map<string, unknown>();
+  #hasFailures = false;
+  #mustWait = false;
+  #deadlineAt: number | undefined;
+
+  constructor(core: ClientCore, group: string, copies: readonly C[], ends: PageEnds<T>) {
+    this.#core = core;
+    this.#group = group;
+    this.#copies = copies;
+    this.#ends = ends;
+  }
+
+  async store(newAttempt: () => CopyAttempt<C>): Promise<void> {
+    for (let left = this.#copies; left.length > 0; left = left.filter(this.#isOpen)) {
+      const attempt = newAttempt();
+      const placed = await place(left, attempt, (copy, reason) => this.#fail([copy], reason));
+      this.#holdBack(this.#copies);
+
+      for (const round of inRounds(placed, this.#group)) {
+        const open = round.filter(({ copy }) => this.#isOpen(copy));
+        const byQueue = Map.groupBy(open, ({ target }) => queueNameOf(target));
+        await Promise.all(Array.from(byQueue.values(), (own) => this.#storeInQueue(own, attempt)));
+        this.#holdBack(this.#copies);
+        // Later rounds must not overtake a copy that is placed again.
+        if (open.some(({ copy }) => this.#isOpen(copy))) break;
       }
-    };
 
-    for (const round of inRounds(await place(left, attempt, fail), group)) {
-      await Promise.all(
-        Array.from(Map.groupBy(round, ({ target }) => queueNameOf(target)).values(), (placed) => {
-          const { topic, brokerName, queueId } = (placed[0] as Placed<C>).target;
-          const own = placed.map(({ copy, target: { routeVersion } }) =>
-            routeVersion === undefined ? copy : { ...copy, routeVersion },
-          );
-          return attempt.store({ topic, brokerName, queueId }, [...own]).catch((error: unknown) => stop(own, error));
-        }),
-      );
-      // A job must not overtake its part, nor a letter an earlier one with its key.
-      if (failures.length > 0 || round.some(({ copy }) => isOpen(copy))) break;
+      if (!this.#mustWait) continue;
+      this.#mustWait = false;
+      this.#core.router.suspect();
+      await this.#core.sleep(AGAIN_MS);
     }
+  }
 
-    if (failures.length > 0) return fail(left, failures[0]);
-    if (!mustWait) continue;
-    core.router.suspect();
-    await core.sleep(AGAIN_MS);
+  async #storeInQueue(placed: readonly Placed<C>[], attempt: CopyAttempt<C>): Promise<void> {
+    const { topic, brokerName, queueId } = (placed[0] as Placed<C>).target;
+    const queue = { topic, brokerName, queueId };
+    const own = placed.map(({ copy, target: { routeVersion } }) =>
+      routeVersion === undefined ? copy : { ...copy, routeVersion },
+    );
+    const earlier = this.#stopped.get(brokerName) ?? this.#stopped.get(queueNameOf(queue));
+    if (earlier !== undefined) return this.#fail(own, earlier);
+
+    for (let left = own; left.length > 0; left = left.filter(this.#isOpen)) {
+      try {
+        return await attempt.store(queue, [...left]);
+      } catch (error) {
+        const refused = error instanceof CopyRefusal ? left.find((copy) => error.concerns(copy)) : undefined;
+        if (refused === undefined) return this.#stop(queue, left, error);
+        this.#fail([refused], error);
+        this.#holdBack(left);
+        // Those before it were sent. If they have no end, they are placed again.
+        left = left.slice(left.indexOf(refused));
+      }
+    }
+  }
+
+  #stop(queue: MessageQueue, copies: readonly C[], error: unknown): void {
+    if (isSealed(error) && this.#mayWait()) {
+      this.#mustWait = true;
+      return;
+    }
+    const isSilent = error instanceof LedgerError && !isSealed(error) && isRetried(error);
+    this.#stopped.set(isSilent ? queue.brokerName : queueNameOf(queue), error);
+    this.#fail(copies, error);
+  }
+
+  #mayWait(): boolean {
+    const nowMs = this.#core.io.clock.monotonicMs();
+    this.#deadlineAt ??= nowMs + COPY_TIMEOUT_MS;
+    return nowMs < this.#deadlineAt;
+  }
+
+  readonly #isOpen = ({ letter }: C): boolean => !this.#ends.has(letter);
+
+  #fail(copies: readonly C[], reason: unknown): void {
+    this.#hasFailures = true;
+    for (const { letter } of copies.filter(this.#isOpen)) this.#ends.set(letter, { status: 'rejected', reason });
+  }
+
+  /** Fails the copies that must follow a failed one. None of them may be on its way. */
+  #holdBack(copies: readonly C[]): void {
+    if (!this.#hasFailures) return;
+
+    const failed = new FailedLetters(this.#group);
+    for (const { letter } of copies) {
+      const end = this.#ends.get(letter) ?? failed.holdBack(letter);
+      if (end?.status !== 'rejected') continue;
+      failed.add(letter, end.reason);
+      this.#ends.set(letter, end);
+    }
   }
 }
 
 async function place<C>(
   copies: readonly C[],
   attempt: CopyAttempt<C>,
-  fail: (copies: readonly C[], reason: unknown) => void,
+  fail: (copy: C, reason: unknown) => void,
 ): Promise<Placed<C>[]> {
   const placed: Placed<C>[] = [];
   for (let from = 0; from < copies.length; from += PLACED_TOGETHER) {
@@ -96,7 +158,7 @@ async function place<C>(
     for (const [at, target] of targets.entries()) {
       const copy = some[at] as C;
       if (target.status === 'fulfilled') placed.push({ copy, target: target.value });
-      else fail([copy], target.reason);
+      else fail(copy, target.reason);
     }
   }
   return placed;

@@ -1,0 +1,54 @@
+import { LedgerError } from '../../protocol/errors.ts';
+import type { DeadLetter } from './dead-letter.ts';
+import { partsOf } from './flow-order.ts';
+
+interface Failure {
+  readonly msgId: string;
+  readonly reason: unknown;
+}
+
+/** The error of a letter that was not sent. It has the code of the letter that it must follow. */
+export class HeldBack extends LedgerError {}
+
+/**
+ * The letters whose copies have failed. A job must not overtake such a part, nor a letter an earlier one with its
+ * ordering key. Letters must be given in the order in which they are sent.
+ */
+export class FailedLetters {
+  readonly #group: string;
+  /** By msgId, and by keyOf(). */
+  readonly #failures = new Map<string, Failure>();
+
+  constructor(group: string) {
+    this.#group = group;
+  }
+
+  add(letter: DeadLetter, reason: unknown): void {
+    this.#block(letter, { msgId: letter.msgId, reason });
+  }
+
+  /** @returns the end of a letter that must follow a failed one. It then counts as failed, too */
+  holdBack(letter: DeadLetter): PromiseRejectedResult | undefined {
+    if (this.#failures.size === 0) return undefined;
+
+    const names = [...keyOf(letter), ...partsOf(letter.message, this.#group).map(({ msgId }) => msgId)];
+    const failure = names.map((name) => this.#failures.get(name)).find((found) => found !== undefined);
+    if (failure === undefined) return undefined;
+
+    this.#block(letter, failure);
+    const { msgId, reason } = failure;
+    if (!(reason instanceof LedgerError)) return { status: 'rejected', reason };
+    const detail = `${letter.msgId} must not overtake ${msgId}, which has failed: ${reason.detail}`;
+    return { status: 'rejected', reason: new HeldBack(reason.code, detail) };
+  }
+
+  #block(letter: DeadLetter, failure: Failure): void {
+    for (const name of [letter.msgId, ...keyOf(letter)]) this.#failures.getOrInsert(name, failure);
+  }
+}
+
+/** Empty if the letter has no ordering key. */
+function keyOf({ message, origin }: DeadLetter): string[] {
+  const orderingKey = message.hasSoundProperties ? message.orderingKey : undefined;
+  return orderingKey === undefined ? [] : [`${origin.topic} ${orderingKey}`];
+}
