@@ -1,6 +1,6 @@
 import { crc32 } from '../../../base/crc.ts';
 import { name } from '../../../protocol/operations/operation.ts';
-import { map, nullable, oneOf, optional, textUpTo, u16, u32, u53, type Value } from '../../../protocol/schema.ts';
+import { bool, map, nullable, oneOf, optional, textUpTo, u16, u32, u53, type Value } from '../../../protocol/schema.ts';
 import { bad, shown } from '../request-options.ts';
 
 const VERSION = 1;
@@ -23,6 +23,8 @@ const FIELDS = {
   worker: name,
   /** As the take had it, for the take that a finish asks for. */
   maxAttempts: optional(nullable(u16)),
+  /** Whether the group had a limit, which a pop may use up even if its job is returned. */
+  isLimited: optional(bool),
 };
 const NAMES = Object.keys(FIELDS) as readonly (keyof Receipt)[];
 const receiptFields = map(FIELDS);

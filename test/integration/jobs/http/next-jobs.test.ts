@@ -85,6 +85,21 @@ scenario('a finish that is refused takes no job', async ({ videos, http, take, r
   expect(await report(first, 'finish')).toBe(204);
 });
 
+scenario('a finish that is refused uses no rate', async ({ videos, http, take, report, sleep }) => {
+  await videos.limit({ messages: 1, perMs: 60_000 });
+  await videos.addMany(jobsOf(3));
+  const [first] = await take('invisibleMs=1h');
+  await report(first, 'finish');
+  await sleep(61_000);
+
+  expect((await http.call(lineOf(first))).status).toBe(410);
+  const [second] = await take('invisibleMs=1h', 1);
+  expect(second).toMatchObject({ body: 'job 1' });
+
+  await sleep(61_000);
+  expect((await http.call(lineOf(second))).json.jobs).toMatchObject([{ body: 'job 2' }]);
+});
+
 for (const keepResult of [false, true])
   scenario(`a late finish does not take its own job (keepResult: ${keepResult})`, async (scene) => {
     const { videos, http, take, sleep } = scene;
