@@ -237,7 +237,9 @@ describe('several broker groups and one strategy', () => {
               const restored = new BrokerStateMachine({ brokerName, queues: new MemoryQueues(), ids: new MemoryIds() });
               restored.restore(group.machine.snapshot());
               const [copy, original] = [restored.groups.named('g'), group.machine.groups.named('g')];
-              expect([copy, copy?.offsets, copy?.preset]).toEqual([original, original?.offsets, original?.preset]);
+              // A snapshot does not have the epoch of the last reset, so a restore assumes the newest.
+              expect({ ...copy }).toEqual({ ...original, resetEpoch: original?.epoch });
+              expect([copy?.offsets, copy?.preset]).toEqual([original?.offsets, original?.preset]);
             }
             if (members.size === 0) return;
             expect(targets).toHaveLength(8);
