@@ -35,7 +35,8 @@ export class TimerDelivery implements TimersListener, Lifecycle {
 
   /** Log time at which the next message is due; −1 if none is known to wait. */
   get nextDueMs(): number {
-    const all = [this.#wheel.near.nextDueMs, ...this.#levels.map((level) => level.nextDueMs)];
+    const { near, unreadableFromMs } = this.#wheel;
+    const all = [near.nextDueMs, unreadableFromMs, ...this.#levels.map((level) => level.nextDueMs)];
     const dues = all.filter((dueMs) => dueMs >= 0);
     return dues.length === 0 ? -1 : Math.min(...dues);
   }

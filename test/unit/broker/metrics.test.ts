@@ -1,4 +1,6 @@
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
+import { bucketOf } from '../../../src/broker/delay/state/timer-wheel.ts';
+import type { QueueState } from '../../../src/broker/topics/state/topics.ts';
 import { BrokerHarness, makeBatch } from '../../tools/support/fake-broker.ts';
 import { TransactionBroker } from '../../tools/support/transaction-broker.ts';
 import { TimerHarness } from './delay/timer-harness.ts';
@@ -50,6 +52,25 @@ describe('what the broker reports to its metrics', () => {
     expect(nextDueMs()).toBe(now + 10_000);
     await timers.pass(6_000);
     expect(nextDueMs()).toBe(-1);
+  });
+
+  test('timers: those of a bucket that cannot be read count as overdue, until they are delivered', async () => {
+    const timers = new TimerHarness();
+    const { broker, machine, replica } = timers.broker;
+    const dueMs = timers.now + 4_000;
+    timers.send({ deliverAt: dueMs });
+    const { index } = machine.timers.wheel.known(bucketOf(dueMs)) as QueueState;
+    const reads = vi.spyOn(index, 'readUnits').mockRejectedValue(new Error('EIO'));
+    replica.follow(replica.role().term + 1);
+    replica.leadReady();
+
+    await timers.pass(10_000, 500);
+    expect(timers.delivered()).toBe(0);
+    expect(broker.gauges.nextDueMs).toSatisfy((ms: number) => ms >= 0 && ms <= dueMs);
+
+    reads.mockRestore();
+    await timers.pass(2_000, 500);
+    expect([timers.delivered(), broker.gauges.nextDueMs]).toEqual([1, -1]);
   });
 
   test('transactions with an unknown outcome are counted when they are rolled back', () => {
