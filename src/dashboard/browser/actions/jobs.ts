@@ -101,7 +101,9 @@ function RunDialog({ job, ...props }: OneJob & Pick<ListDialogProps, 'onClose'>)
     h(
       'p',
       null,
-      answer.state === 'delayed' ? 'The job enters its queue now, for all groups that read the topic.' : RETRY_TEXT,
+      answer.state === 'delayed'
+        ? 'The job enters its queue now. Other groups that read the topic get it early, too.'
+        : RETRY_TEXT,
     ),
     factsOf(job),
     h(Failed, { error }),
@@ -119,7 +121,7 @@ function RemoveDialog({ job, ...props }: OneJob & Pick<ListDialogProps, 'onClose
     );
   const effect =
     answer.state === 'delayed'
-      ? 'The job is cancelled for all groups that read the topic.'
+      ? 'The job is cancelled for all groups: others that read the topic lose it, too.'
       : [
           h(Name, { text: group }),
           ' will never get this job. It does not become a dead letter. Other groups still get it.',
