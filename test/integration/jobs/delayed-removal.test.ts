@@ -5,6 +5,7 @@ import { clusterOf } from '../../../src/dashboard/cluster.ts';
 import { sourcesOf } from '../../../src/dashboard/sources.ts';
 import type { LedgerClient } from '../../../src/index.ts';
 import { simulate } from './cluster.ts';
+import { inLab } from './moves/lab.ts';
 
 const DELAY_MS = 60_000;
 const REFUSAL = { code: 'GROUP_MODE_CONFLICT', message: expect.stringMatching(/cancelDelayed\(\).*CHANGELOG/) };
@@ -41,7 +42,62 @@ describe.each<[string, Read]>([
       expect(audited).toEqual(['kept']);
       expect(await mails.removeAll({ all: true })).toMatchObject({ removed: 1 });
     }));
+
+  test('the job queue does not run a delayed job early, but the admin does that for all groups', () =>
+    simulate(1, ['a'], async ({ client, sleep }) => {
+      const app = client();
+      const mails = app.jobs('mails');
+      await mails.create();
+      const job = await mails.add('x', { delayMs: DELAY_MS });
+      const audited: string[] = [];
+      await read(app, (message) => void audited.push(message.text()));
+      await sleep(1_000);
+
+      await expect(mails.runNow(job)).rejects.toMatchObject({
+        code: 'GROUP_MODE_CONFLICT',
+        message: expect.stringMatching(/admin.runJobNow\(\).*CHANGELOG/),
+      });
+      await sleep(1_000);
+      expect([audited, await mails.state(job)]).toMatchObject([[], { state: 'delayed' }]);
+
+      expect(await app.admin().runJobNow('mails', 'mails', job)).toBe(true);
+      await sleep(1_000);
+      expect(audited).toEqual(['x']);
+    }));
+
+  test('the job queue runs its retry early, which the other group does not get', () =>
+    simulate(1, ['a'], async ({ client, sleep }) => {
+      const app = client();
+      const mails = app.jobs('mails');
+      await mails.create();
+      const attempts: number[] = [];
+      const fail = (job: { attempts: number }): never => {
+        attempts.push(job.attempts);
+        throw new Error('later');
+      };
+      await mails.work(fail, { retryBackoffBaseMs: DELAY_MS, onError() {} });
+      const audited: string[] = [];
+      await read(app, (message) => void audited.push(message.text()));
+      const job = await mails.add('x');
+      await sleep(1_000);
+
+      expect(await mails.runNow(job)).toBe(true);
+      await sleep(1_000);
+      expect([attempts, audited]).toEqual([[0, 1], ['x']]);
+    }));
 });
+
+test('a stopped group still protects a delayed job that has moved to another broker group', () =>
+  inLab(async ({ app, queue, move }) => {
+    const job = await queue.add('x', { delayMs: DELAY_MS });
+    const audit = app.consumer({ ...AUDIT, topic: queue.name, handler() {} });
+    await audit.start();
+    await audit.close();
+    await move('b');
+
+    await expect(queue.runNow(job)).rejects.toMatchObject({ code: 'GROUP_MODE_CONFLICT' });
+    await expect(queue.remove(job)).rejects.toMatchObject(REFUSAL);
+  }));
 
 test('a group that reads another topic, or was deleted, does not prevent the removal of a delayed job', () =>
   simulate(1, ['a'], async ({ client }) => {
@@ -83,6 +139,6 @@ test('the dashboard cancels a delayed job for all groups only if its dialog has 
     const job = { group: 'mails', topic: 'mails', msgId };
 
     await expect(removeJob(sources, job)).rejects.toMatchObject(REFUSAL);
-    await removeJob(sources, { ...job, isDelayed: true });
+    expect((await removeJob(sources, { ...job, isDelayed: true })).message).toContain('no group');
     expect(await mails.counts()).toMatchObject({ delayed: 0 });
   }));
