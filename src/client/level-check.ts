@@ -6,6 +6,7 @@
  * equals that of 0.6.0. But their leaders answer `topicList` with `fences` from level 13 on, which needs no
  * permission.
  */
+import { seeChangelog } from '../base/changelog.ts';
 import type { Clock, Timer } from '../io/clock.ts';
 import { LedgerError } from '../protocol/errors.ts';
 import {
@@ -110,7 +111,7 @@ export class LevelCheck {
     const raise = this.#isAncient ? '' : ', or run `ledgermq cluster upgrade` if they have 0.7.0';
     return new LedgerError(
       'FEATURE_LEVEL',
-      `broker group ${this.#brokerName} ${cause}, but this client needs level 13: upgrade its brokers${raise}`,
+      `broker group ${this.#brokerName} ${cause}, but this client needs level 13: upgrade its brokers${raise}. ${seeChangelog('brokers')}`,
     );
   }
 }

@@ -1,4 +1,5 @@
 /** What a batch needs besides Pub on its topic. */
+import { seeChangelog } from '../../base/changelog.ts';
 import { onTopic } from '../../protocol/access/actions.ts';
 import { topicsOfAfter } from '../../protocol/after-list.ts';
 import { findMessageProperty } from '../../protocol/batch-keys.ts';
@@ -58,7 +59,11 @@ function partsRefusal(
 
     const needs = topics.map((topic) => onTopic(topic, ['Pub', 'Sub']));
     const refusal = access.refusalOf(session, operation, needs);
-    if (refusal !== null) return new LedgerError('NO_PERMISSION', `${refusal}. The job's \`after\` names a job there`);
+    if (refusal !== null)
+      return new LedgerError(
+        'NO_PERMISSION',
+        `${refusal}. The job's \`after\` names a job there. ${seeChangelog('permissions')}`,
+      );
   }
   return null;
 }

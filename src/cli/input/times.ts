@@ -19,7 +19,7 @@ const CLOCK_SLACK_MS = 60_000;
  */
 export function parseTime(text: string, nowMs: number): number {
   const timeMs = timeMsOf(text, nowMs);
-  if (timeMs === null) throw new InvalidArgumentError(`${timeProblem(text)}; ${FORMS}`);
+  if (timeMs === null) throw new InvalidArgumentError(timeProblem(text, FORMS));
   return timeMs;
 }
 

@@ -2,8 +2,16 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
+import { decodePem, readCertificates } from '../../../src/base/key-pair.ts';
+import { parseDefinitions } from '../../../src/cli/definitions/file.ts';
+import { bodyLines } from '../../../src/cli/input/body-lines.ts';
+import { parseFilter } from '../../../src/cli/input/filters.ts';
+import { parseTime } from '../../../src/cli/input/times.ts';
+import { waitMsOf } from '../../../src/client/attempts/retry-backoff.ts';
+import { parseConfigFile } from '../../../src/config/file.ts';
 import { readConfig } from '../../../src/config.ts';
-import { LedgerClient } from '../../../src/index.ts';
+import { asUtf8 } from '../../../src/gateway/http-jobs/charset.ts';
+import { type ClientCredentials, LedgerClient } from '../../../src/index.ts';
 import { refuseUnchosenAccess } from '../../../src/server/process/exposure.ts';
 import { startTestBroker, type TestBroker } from '../../../src/testing.ts';
 
@@ -11,6 +19,9 @@ const CHANGELOG = readFileSync(join(import.meta.dirname, '../../../CHANGELOG.md'
 
 /** It rejects with the first error that the program's author would see. */
 type Program = (client: LedgerClient, topic: string) => Promise<unknown>;
+
+const clientWith = (credentials: object): LedgerClient =>
+  new LedgerClient({ endpoints: broker.endpoint, credentials: credentials as ClientCredentials });
 
 /** Each has the words that both its error and its step must have. The first three are examples of 0.7.0's manual. */
 const PROGRAMS: readonly (readonly [name: string, words: string, run: Program])[] = [
@@ -69,6 +80,28 @@ const PROGRAMS: readonly (readonly [name: string, words: string, run: Program])[
     'LEDGERMQ_CLIENT_ACCESS=open',
     async () => refuseUnchosenAccess(readConfig({ flags: { host: '::' } })),
   ],
+  ['credentials with a secret', 'credentials.secret', async () => clientWith({ user: 'shop', secret: 'x' })],
+  ['credentials if offered', 'credentials.ifOffered', async () => clientWith({ user: 'shop', ifOffered: true })],
+  ['the backlog policy auto', 'backlog', async () => readConfig({ flags: { backlogPolicy: 'auto' } })],
+  ['a misspelt variable', 'LEDGERMQ_CLIENT_ACCES', async () => readConfig({ env: { LEDGERMQ_CLIENT_ACCES: 'open' } })],
+  ['settings in UTF-16', 'iconv -f', async () => parseConfigFile('b.json', Buffer.from('{}', 'utf16le'))],
+  [
+    'a certificate in UTF-16',
+    'iconv -f',
+    async () => readCertificates({ name: 'caFile', text: decodePem(Buffer.from('-----BEGIN CERTIFICATE', 'utf16le')) }),
+  ],
+  ['definitions in UTF-16', 'not UTF-8', async () => parseDefinitions('d.json', Buffer.from('{}', 'utf16le'))],
+  ['lines in Latin-1', 'not UTF-8', () => Array.fromAsync(bodyLines('a.txt', [Buffer.from('Müller', 'latin1')]))],
+  ['a request in Latin-1', 'charset', async () => asUtf8({ 'content-type': 'text/plain' }, Buffer.from('ü', 'latin1'))],
+  ['a time in words', 'now-2h', async () => parseTime('2 hours ago', Date.now())],
+  ['a time in 1970', '1970', async () => parseTime('1970-01-02T00:00:00Z', Date.now())],
+  [
+    'seconds in place of milliseconds',
+    '1970',
+    (client, topic) => client.producer().send({ topic, body: '', deliverAt: 1_800_000_000 }),
+  ],
+  ['a wildcard in a tag', 'paid*', async () => parseFilter('paid*')],
+  ['a wait of a year', '40 days', async () => waitMsOf('the time of backOff()', 365 * 86_400_000)],
 ];
 
 let broker: TestBroker;

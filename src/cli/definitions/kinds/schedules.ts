@@ -3,12 +3,12 @@ import { ADMIN_TIMEOUT_MS } from '../../../client/admin/every-group.ts';
 import { messageOf, SCHEDULE, SCHEDULED_MESSAGE, wireDefinition } from '../../../client/admin/schedule-definition.ts';
 import type { Schedule, ScheduleDefinition, ScheduledMessage } from '../../../client/admin/schedule-types.ts';
 import { ScheduleAdmin } from '../../../client/admin/schedules.ts';
-import { type Field, refused, text } from '../../../client/options/field.ts';
+import { type Field, refused, shown, text } from '../../../client/options/field.ts';
 import { Shape } from '../../../client/options/shape.ts';
 import { checkPriority } from '../../../client/producing/priority.ts';
+import { timeMsOf, timeProblem } from '../../../config/parse-time.ts';
 import { LedgerError } from '../../../protocol/errors.ts';
 import { checkScheduleName } from '../../../protocol/occurrence.ts';
-import { parseTime } from '../../input/times.ts';
 import { bodyFields } from '../../output/show-schedule.ts';
 import { duration } from '../fields.ts';
 import { invalid, type Kind, needAll, type Target } from '../kind.ts';
@@ -29,13 +29,13 @@ type Definition = Pick<
 const time: Field<number> = {
   allowed: 'ms since 1970, or a time with its zone like "2027-03-01T08:00:00Z"',
   read(value, name) {
-    try {
-      if (typeof value === 'number') return value;
-      if (typeof value === 'string' && /^\d{4}-.*:\d\d.*(Z|[+-]\d\d:\d\d)$/.test(value)) return parseTime(value, 0);
-    } catch {
-      // The error of the command line names forms that a file may not use.
-    }
-    throw refused(name, this.allowed, value);
+    if (typeof value === 'number') return value;
+    if (typeof value !== 'string' || !/^\d{4}-.*:\d\d.*(Z|[+-]\d\d:\d\d)$/.test(value))
+      throw refused(name, this.allowed, value);
+
+    const timeMs = timeMsOf(value, 0);
+    if (timeMs !== null) return timeMs;
+    throw new LedgerError('BAD_REQUEST', `${name} ${shown(value)}: ${timeProblem(value, `write ${this.allowed}`)}`);
   },
 };
 const base64: Field<string> = {

@@ -530,7 +530,7 @@ describe('fields of the context that are set from plain JavaScript', () => {
     queue(0, 1);
     await clock.run(900);
     expect(errors.map(String)).toEqual([
-      'LedgerError: BAD_REQUEST: context.suspendCurrentQueueTimeMillis must be a number of ms up to 3456000000 (40 days; for longer, send a message with delayMs), not string "1s"; it is ignored',
+      'LedgerError: BAD_REQUEST: context.suspendCurrentQueueTimeMillis is ignored: it must be a number of ms up to 3456000000 (40 days; for longer, send a message with delayMs), not string "1s"',
       'Error: down',
     ]);
   });
