@@ -20,4 +20,4 @@ patches:
             containers:
               - { name: broker, volumeMounts: [{ mountPath: /run/secrets/ledgermq-admin, $patch: delete }] }
             volumes:
-              - { name: admin, $patch: delete }
+              - { name: admin-if-from-0-7-0-see-changelog, $patch: delete }
