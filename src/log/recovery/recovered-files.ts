@@ -38,6 +38,7 @@ export interface RecoveredFiles {
 export interface RunningLog {
   start(): LogBoundary | null;
   onFilled(): void;
+  onReuseEnded(): void;
   onError(error: Error): void;
 }
 
@@ -190,6 +191,7 @@ function createStore(
     marks: options.markDirectory === undefined ? null : new ReuseMarks(options.disk, options.markDirectory),
     reuse: recorder === null || options.flush === 'async' ? null : (options.reuse ?? null),
     onFilled: () => running.onFilled(),
+    onReuseEnded: () => running.onReuseEnded(),
     onError: (error) => running.onError(error),
   });
 }

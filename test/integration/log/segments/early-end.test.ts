@@ -7,6 +7,7 @@ import { BLOCK_BYTES } from '../../../../src/log/layout.ts';
 import { readRing } from '../../../../src/log/recovery/ring.ts';
 import { WriteRecorder } from '../../../../src/log/recovery/write-recorder.ts';
 import { baseOf, segmentName } from '../../../../src/log/segments/segment.ts';
+import { OLD_BYTES_MS } from '../../../../src/log/segments/segment-space.ts';
 import { SPARE_MS } from '../../../../src/log/segments/spare-segments.ts';
 import type { CommitLogOptions, LogBoundary } from '../../../../src/log/types.ts';
 import { entriesOf, newDisk, openLog, type TestLog } from '../../../unit/log/support.ts';
@@ -198,6 +199,42 @@ describe('a segment that ends early', () => {
 
         await beginSegment(reopened);
         expect(await entriesOf(reopened.log)).toHaveLength(reopened.log.lastIndex - test.start.index);
+        expect(filesWith(world, 'erased')).toEqual([]);
+      },
+    ));
+});
+
+describe('a log that comes to rest in reused files', () => {
+  test.each([0, 1, 3, 5, 7])('erases their deleted messages after %i more writes, and goes on', async (writes) => {
+    const world = newDisk();
+    const test = await reusingLog(world);
+    for (let i = 0; i < writes; i++) await add(test, 'kept', 30_000);
+
+    await sleep(world.clock, OLD_BYTES_MS + 1_000);
+    expect([filesWith(world, 'erased'), await world.disk.list(RAFT)]).toEqual([[], ['ring']]);
+
+    await fillTo(test, test.log.endPosition + 3 * SEGMENT_BYTES, 'kept');
+    world.disk.crash();
+    const { log } = await open(world, { start: test.start });
+    expect(await entriesOf(log)).toHaveLength(test.log.lastIndex - test.start.index);
+  });
+
+  test('loses nothing in a crash meanwhile', () =>
+    atEachOperation(
+      async (world) => {
+        const test = await reusingLog(world);
+        await sleep(world.clock, OLD_BYTES_MS - 1_500);
+        expect(filesWith(world, 'erased')).toHaveLength(2);
+        return { test, clock: world.clock };
+      },
+      ({ test, clock }) => {
+        for (let ms = 0; ms < 600; ms += 100) clock.setTimer(ms, () => begin(test, 'kept'));
+      },
+      async (world, { test }) => {
+        const { log } = await open(world, { start: test.start });
+        expect(log.lastIndex).toBeGreaterThanOrEqual(test.log.durableIndex);
+        expect(log.recovery).toMatchObject({ voteFloor: 0, isShortened: false });
+        expect(await entriesOf(log)).toHaveLength(log.lastIndex - test.start.index);
         expect(filesWith(world, 'erased')).toEqual([]);
       },
     ));

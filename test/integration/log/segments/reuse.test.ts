@@ -413,9 +413,10 @@ describe('old bytes in a reused file', () => {
       position: baseOf(endPosition, SEGMENT_BYTES) + BLOCK_BYTES,
       previousChecksum: 1,
     };
+    // The clock of an idle log leaps to the erasure of its old bytes.
+    world.disk.crash();
     const foreign = await open(other, { start });
     await growTo(foreign, endPosition + 1);
-    world.disk.crash();
     const offset = endPosition % SEGMENT_BYTES;
     world.disk.poke(pathOf(endPosition), offset, other.disk.peek(pathOf(endPosition), offset));
     const again = await open(world, { start: log.start });

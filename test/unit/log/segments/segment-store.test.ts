@@ -31,6 +31,7 @@ function storeOn(
     marks: null,
     reuse: null,
     onFilled,
+    onReuseEnded: () => {},
     onError: (error) => {
       throw error;
     },
