@@ -6,6 +6,7 @@ import type { Trend } from '../api/common.ts';
 import type { BrokerGroupSummary, GroupToWatch, OverviewPage, Sends } from '../api/overview.ts';
 import {
   backlogFindings,
+  erasureAdvice,
   policyFindings,
   trimFindings,
   unreadAdvice,
@@ -151,6 +152,7 @@ function adviceOf(
     ...crashAdvice(queues.values()),
     ...loginAdvice(diagnosis, causes, listed),
     ...resultAdvice(diagnosis),
+    ...erasureAdvice(diagnosis),
     ...unreadAdvice(diagnosis.unreadTopics),
   ];
 }

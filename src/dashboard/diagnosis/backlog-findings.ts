@@ -88,6 +88,15 @@ export function trimFindings({ retention }: Diagnosed): Finding[] {
   });
 }
 
+/** No finding, because the old segments may have only messages that are still needed. */
+export function erasureAdvice({ retention }: Diagnosed): string[] {
+  return [...retention].flatMap(([brokerName, { erasureWait }]) =>
+    erasureWait === undefined
+      ? []
+      : `Erasure is overdue at broker group ${brokerName}, so old finished and removed messages may still be on its disks: ${erasureWait.cause}.`,
+  );
+}
+
 /** A finding if some broker groups keep backlogs and others drop them. */
 export function policyFindings(diagnosis: Diagnosed): Finding[] {
   const { keep, drop } = Object.groupBy(statusesOf(diagnosis), (status) => policyOf(status, ALL_TOPICS));

@@ -140,6 +140,8 @@ const diagnosis = map({
   expiring: optional(expiring),
   /** Why retention cannot free disks that are short of space. `cause` is a text with the remedy. */
   retentionWait: optional(map({ reason: text, cause: text })),
+  /** The same for segments that age should have deleted long ago. */
+  erasureWait: optional(map({ reason: text, cause: text })),
   backlog: optional(backlogStatus),
   results: optional(resultsStatus),
   /** Topics with an extended retention, and the age from which their messages are deleted soon. */

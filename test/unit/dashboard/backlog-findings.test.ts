@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import type { QueueLag } from '../../../src/client/admin/backlog.ts';
 import {
   backlogFindings,
+  erasureAdvice,
   policyFindings,
   trimFindings,
   unreadAdvice,
@@ -57,6 +58,15 @@ test('the reason why retention frees no space is a finding, unless its backlog h
     [expect.stringMatching(/^Broker group a .*: the cause\./)],
     [],
   ]);
+});
+
+test('an overdue erasure is a note with its cause', () => {
+  const erasureWait = { reason: 'archive', cause: 'the cause' };
+  const retention = new Map([
+    ['a', { extended: [] }],
+    ['b', { extended: [], erasureWait }],
+  ]);
+  expect(erasureAdvice({ retention })).toEqual([expect.stringMatching(/^Erasure is overdue .* b, .*: the cause\.$/)]);
 });
 
 test('a kept backlog is about to be lost only near a limit that an operator has set', () => {

@@ -1,9 +1,10 @@
 import { expect, test } from 'vitest';
 import { ENTRY_HEADER_BYTES } from '../../../../../src/log/layout.ts';
+import type { Diagnosis } from '../../../../../src/protocol/operations/diagnosis.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
 import { EntryType } from '../../../../../src/replica/types.ts';
 import { makeBatch } from '../../../../tools/support/fake-broker.ts';
-import { DAY, FilledLog, HOUR, idOf, SEGMENT } from '../../filled-log.ts';
+import { DAY, FilledLog, HOUR, idOf, ManualDisk, SEGMENT } from '../../filled-log.ts';
 
 /** Reminders 1…count, due in three buckets of the wheel. */
 function remind(log: FilledLog, count: number): void {
@@ -63,6 +64,21 @@ test('reminders that pin the log are named, and deleting their topic frees it wi
   await log.pass(27 * DAY, 9 * DAY);
   expect([machine.timers.wheel.pending, machine.timers.referenceCounts.pack()]).toEqual([0, []]);
   log.expectTheSameElsewhere();
+});
+
+test('reminders that delay erasure are reported before its 7 days end, and until the log is trimmed', async () => {
+  const log = new FilledLog(Object.assign(new ManualDisk(), { totalBytes: 20 * SEGMENT, freeBytes: 15 * SEGMENT }));
+  const erasureWait = async (): Promise<unknown> => ((await log.ask(Op.diagnose, {})) as Diagnosis).erasureWait;
+  for (let low = 0; low < 24; low++) log.send({ delayMs: 30 * DAY }, { idLow: low, bodyBytes: 11_000 });
+  await log.pass(6 * DAY + HOUR, 29 * HOUR);
+  expect(await erasureWait()).toBeUndefined();
+
+  await log.pass(9 * HOUR);
+  expect(await erasureWait()).toEqual({ reason: 'delayedMessages', cause: expect.stringContaining('for T') });
+
+  log.command({ type: 'topicDelete', name: 'T' });
+  await log.pass(20_000, 10_000);
+  expect(await erasureWait()).toBeUndefined();
 });
 
 test('copies are read and proposed together', async () => {
