@@ -152,37 +152,6 @@ test('a handler that never settles is explained before and after its job is ende
     expect(signals).toHaveLength(2);
   }));
 
-test.each(['quiet', 'busy'])('a flow that blocks its own key in a %s queue is reported', (traffic) =>
-  simulate(1, ['a'], async ({ client, options, sleep }) => {
-    using event = vi.spyOn(NO_METRICS, 'event');
-    await client().admin().createTopic('steps', { queues: 2 });
-    const steps = client().jobs('steps', { keepResult: true });
-    await steps.work(() => {}, { ordered: 'key' });
-    const first = await steps.add('first', { orderingKey: 'k', delayMs: 5_000 });
-    const second = await steps.add('second', { orderingKey: 'other', after: [first] });
-    const { msgId } = await steps.add('third', { orderingKey: 'k', after: [second] });
-    await sleep(10_000);
-    expect((await groupNow(dashboardOf(options), 'steps')).blockedKeys).toBeUndefined();
-
-    for (let i = 0; i < 90; i++) {
-      if (traffic === 'busy') await steps.add('unrelated');
-      await sleep(8_000);
-    }
-
-    const { blockedKeys, cause, queue } = await groupNow(dashboardOf(options), 'steps');
-    expect.soft(queue?.trouble?.kind).toBe(traffic === 'quiet' ? 'blocked' : undefined);
-    expect.soft(blockedKeys?.longest).toMatchObject([{ key: 'k', behind: 1 }]);
-    expect.soft(cause?.text).toMatch(/"k" is blocked.*waits for other jobs.*its own key/);
-    const logged = event.mock.calls.flatMap(([name, fields]) =>
-      name === 'waiting job blocks its key' ? [fields] : [],
-    );
-    expect(logged).toMatchObject([{ group: 'steps', topic: 'steps', msgId }]);
-
-    await steps.remove(msgId);
-    expect((await steps.outcome(second)).state).toBe('finished');
-  }),
-);
-
 test.each([
   ['another topic', 'videos', 'a'],
   ['another broker group', 'videos', 'b'],
@@ -222,15 +191,12 @@ test.each([
   }),
 );
 
-test.each([
-  ['another topic', 'a', 'blocked'],
-  ['another broker group', 'b', undefined],
-])('a flow that blocks its own key through %s is reported', (_, brokerName, trouble) =>
+test('a flow that blocks its own key through another broker group is reported', () =>
   simulate(1, ['a', 'b'], async ({ client, options, sleep }) => {
     using event = vi.spyOn(NO_METRICS, 'event');
     const app = client();
     await app.admin().createTopic('steps', { queues: 1 }, ['a']);
-    await app.admin().createTopic('others', { queues: 1 }, [brokerName]);
+    await app.admin().createTopic('others', { queues: 1 }, ['b']);
     const steps = app.jobs('steps', { keepResult: true });
     const others = app.jobs('others', { keepResult: true });
     await steps.work(() => {}, { ordered: 'key' });
@@ -242,14 +208,12 @@ test.each([
     });
     await sleep(720_000);
 
-    const { cause, queue } = await groupNow(dashboardOf(options), 'steps');
-    expect(queue?.trouble?.kind).toBe(trouble);
+    const { cause } = await groupNow(dashboardOf(options), 'steps');
     expect(cause?.text).toMatch(/"k" is blocked.*waits for other jobs.*its own key/);
     expect(event.mock.calls.filter(([name]) => name === 'waiting job blocks its key')).toMatchObject([
       [expect.anything(), { msgId }],
     ]);
-  }),
-);
+  }));
 
 test('jobs behind a waiting one are a trouble when they fill their queue, and so stop other keys', () =>
   simulate(1, ['a'], async ({ client, options, sleep }) => {

@@ -5,7 +5,7 @@ import type { BrokerContext } from '../../context.ts';
 import type { Checkpoint } from '../../pop/state/checkpoints.ts';
 import type { TopicState } from '../../topics/state/topics.ts';
 import type { EndReader, Finding } from './end-reader.ts';
-import type { JobLocation, Places } from './places.ts';
+import type { Holdup, JobLocation, Places } from './places.ts';
 import { Rounds } from './rounds.ts';
 
 const MAX_READING = 8;
@@ -49,15 +49,13 @@ interface Watch {
   readonly listeners: Set<Listener>;
   readonly onEnding: Set<() => void>;
   place: JobLocation | null;
-  /** As of its last visit. */
-  holdup: Checkpoint | null;
   isUnfinished: boolean;
   /** Without a place: the monotonic time of the next read, and the pause after it. */
   readAtMs: number;
   pauseMs: number;
 }
 
-const UNREAD = { place: null, holdup: null, isUnfinished: false, readAtMs: 0, pauseMs: 0 } as const;
+const UNREAD = { place: null, isUnfinished: false, readAtMs: 0, pauseMs: 0 } as const;
 
 const keyOf = ({ id }: TopicState, group: string, msgId: string): string => `${id} ${msgId} ${group}`;
 
@@ -67,7 +65,7 @@ const keyOf = ({ id }: TopicState, group: string, msgId: string): string => `${i
  * number.
  */
 export class EndWatches {
-  /** Checkpoints behind which a watched job has waited in order by key. */
+  /** Checkpoints behind which a watched job has waited in its group's order. */
   readonly aheadOfWatched: WeakSet<Checkpoint> = new WeakSet();
   readonly #context: BrokerContext;
   readonly #ends: EndReader;
@@ -126,10 +124,11 @@ export class EndWatches {
     return this.#watches.size === 0 ? undefined : this.#watches.get(keyOf(topic, group, msgId));
   }
 
-  /** The checkpoint that keeps a watched job from ending: its own, or that of the first job of its key. */
-  holdupOf({ topic: name, group, msgId }: WatchedJob): Checkpoint | null {
+  /** What keeps a watched job from ending, by the state as it is now. */
+  holdupOf({ topic: name, group, msgId }: WatchedJob): Holdup | null {
     const topic = this.#context.state.topics.named(name);
-    return (topic && this.#watches.get(keyOf(topic, group, msgId))?.holdup) ?? null;
+    const place = topic && this.#watchOf(topic, group, msgId)?.place;
+    return place && this.#places.holds(place, topic, group) ? this.#places.holdupOf(place, group) : null;
   }
 
   stateChanged(): void {
@@ -146,7 +145,6 @@ export class EndWatches {
       this.#find(watch);
 
     const holdup = watch.place && this.#places.holdupOf(watch.place, group);
-    watch.holdup = holdup?.checkpoint ?? null;
     if (holdup?.isAhead === true) this.aheadOfWatched.add(holdup.checkpoint);
   }
 

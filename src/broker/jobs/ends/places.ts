@@ -2,6 +2,7 @@ import { isUnfinished } from '../../../protocol/operations/jobs.ts';
 import type { BrokerContext } from '../../context.ts';
 import type { DelayService } from '../../delay/service.ts';
 import { KeyIndex } from '../../pop/by-key/key-index.ts';
+import type { PopService } from '../../pop/service.ts';
 import type { Checkpoint } from '../../pop/state/checkpoints.ts';
 import type { TopicState } from '../../topics/state/topics.ts';
 import { type JobStates, sightingsFor } from '../job-state.ts';
@@ -16,13 +17,14 @@ export type JobLocation =
 /** The checkpoint that keeps a job from ending. */
 export interface Holdup {
   readonly checkpoint: Checkpoint;
-  /** It is that of an earlier job with the same ordering key, and not the job's own. */
+  /** It is that of an earlier job that must end first in the group's order, and not the job's own. */
   readonly isAhead: boolean;
 }
 
 export interface PlaceParts {
   readonly context: BrokerContext;
   readonly delays: DelayService;
+  readonly pops: PopService;
   readonly states: JobStates;
   readonly readership: Readership;
 }
@@ -61,10 +63,17 @@ export class Places {
   /** @returns null if the job only waits for its time or for a worker */
   holdupOf(place: JobLocation, group: string): Holdup | null {
     if ('halfPosition' in place || place.offset === null) return null;
-    const popped = this.#parts.context.state.pop.queue(group, place.queue.topic.id, place.queue.queueId);
-    const ahead = KeyIndex.of(popped)?.aheadOf(place.offset) ?? null;
-    const checkpoint = ahead ?? popped?.checkpointWith(place.offset);
-    return checkpoint === undefined ? null : { checkpoint, isAhead: ahead !== null };
+    const { context, pops } = this.#parts;
+    const { queue, offset } = place;
+    const popped = context.state.pop.queue(group, queue.topic.id, queue.queueId);
+    if (popped === undefined) return null;
+
+    const own = popped.checkpointWith(offset);
+    // It may have begun before the group got its order.
+    const isRunning = own?.isHeld === true && own.invisibleUntilMs > context.replica.logTimeMs();
+    const first = pops.orders.isByQueue(group, queue.topic) ? popped.first() : KeyIndex.of(popped)?.aheadOf(offset);
+    if (!isRunning && first && first.firstLeft() < offset) return { checkpoint: first, isAhead: true };
+    return own === undefined ? null : { checkpoint: own, isAhead: false };
   }
 
   /** A group that is marked but not registered gets its jobs when its first worker starts. */

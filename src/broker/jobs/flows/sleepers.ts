@@ -6,6 +6,7 @@ import { Property } from '../../../protocol/properties.ts';
 import type { BrokerContext } from '../../context.ts';
 import { readForKeys } from '../../pop/by-key/key-hashes.ts';
 import { KeyIndex } from '../../pop/by-key/key-index.ts';
+import type { PopService } from '../../pop/service.ts';
 import { idOf, messagesOf, type ReadMessage, textOf } from '../../pop/serving/read-messages.ts';
 import { expiryOf } from '../../pop/serving/runnable.ts';
 import type { Checkpoint } from '../../pop/state/checkpoints.ts';
@@ -46,6 +47,8 @@ class Sleeper implements SleepingJob {
   watchesOnlyLast = false;
   hasWaited = false;
   hasPartInOwnTopic = false;
+  /** It is becoming a dead letter, so no other job of its cycle needs to. */
+  isGivenUp = false;
   /** Number of ended parts that its note is known to have, and the log time since which there are more. */
   noted = 0;
   unnotedSinceMs: number | null = null;
@@ -62,6 +65,7 @@ interface Parts {
   readonly reader: Reader;
   readonly notes: NoteReader;
   readonly pool: PartPool;
+  readonly pops: PopService;
   readonly wakes: Wakes;
   readonly watches: EndWatches;
 }
@@ -70,7 +74,7 @@ const offsetOf = ({ checkpoint }: Sleeper): number => checkpoint.baseOffset;
 
 /**
  * Watches the parts of each sleeping job, and wakes it when they have ended. In any doubt it wakes the job, too: the
- * look decides.
+ * look decides. In an order, a job can stand before one that its flow needs. It then becomes a dead letter.
  */
 export class Sleepers {
   readonly #parts: Parts;
@@ -147,43 +151,54 @@ export class Sleepers {
   }
 
   /**
-   * A job behind it is awaited, perhaps by one of its own parts. Only a proven cycle is a trouble; a possible one is
-   * logged.
+   * A job behind it is awaited, perhaps by one of its own parts. Only a proven cycle is ended; a possible one is logged.
    */
   #checkBlocking(sleeper: Sleeper, topic: string, nowMs: number): void {
-    const { checkpoint } = sleeper;
-    const { deadlocked } = this.#parts.context.observations.attempts;
     const chain = this.#chainOf(sleeper);
-    if (chain === 'cycle') deadlocked.add(checkpoint);
-    else deadlocked.delete(checkpoint);
-    if (chain !== 'ends' && nowMs - checkpoint.delivery.sinceMs >= BLOCKING_MS) this.#reportBlocking(sleeper, topic);
+    const hasSleptLong = nowMs - sleeper.checkpoint.delivery.sinceMs >= BLOCKING_MS;
+    if (chain === 'cycle') void this.#giveUp(sleeper, topic);
+    else if (chain === 'unknown' && hasSleptLong) this.#reportBlocking(sleeper, topic);
   }
 
   /**
    * Follows each job's next part to the sleeping job that holds it up.
-   * @returns `unknown` if that leaves the broker group, or is too far
+   * @returns `cycle` if that leads to a job behind the first; `unknown` if it leaves the broker group, or is too far
    */
   #chainOf(first: Sleeper): 'ends' | 'cycle' | 'unknown' {
     const { context, watches } = this.#parts;
     let sleeper: Sleeper | undefined = first;
     for (let length = 0; length < MAX_CHAIN; length++) {
       const part: EarlierJob | undefined = sleeper.watch?.next;
-      if (part === undefined) return 'ends';
+      if (part === undefined || sleeper.isGivenUp) return 'ends';
       if (part.brokerName !== context.state.brokerName) return 'unknown';
 
       const holdup = watches.holdupOf(part);
-      sleeper = holdup === null ? undefined : this.#byCheckpoint.get(holdup);
+      sleeper = holdup === null ? undefined : this.#byCheckpoint.get(holdup.checkpoint);
       if (sleeper === undefined) return 'ends';
-      if (sleeper === first) return 'cycle';
+      // A job that is only awaited blocks nothing. Its cycle has another one that does.
+      if (sleeper === first) return holdup?.isAhead === true ? 'cycle' : 'ends';
     }
     return 'unknown';
+  }
+
+  /** After a failure, the next visit tries again. */
+  async #giveUp(sleeper: Sleeper, topic: string): Promise<void> {
+    const { queue, checkpoint, watch } = sleeper;
+    const receipt = { queueId: queue.queueId, checkpoint: checkpoint.id, offset: offsetOf(sleeper) };
+    const cause = `it waits for job ${watch?.next?.msgId}, and so needs a job that is behind it in the order of its queue`;
+    const reason = `${cause}. That job can run now: retry this one`;
+
+    sleeper.isGivenUp = true;
+    await this.#parts.pops.receipts
+      .giveUp({ group: queue.group, topic, ...receipt, attempts: 1, reason })
+      .catch(unlessAssertion);
+    sleeper.isGivenUp = false;
   }
 
   #reportBlocking({ queue: { group }, msgId }: Sleeper, topic: string): void {
     const { metrics, observations } = this.#parts.context;
     if (observations.warned.add(`flow ${group} ${topic}`, null) > 1) return;
-    const remedy =
-      'if its flow needs a later job with the same ordering key, it never runs: remove it, and give each step its own key';
+    const remedy = 'if its flow needs a job behind it, it never runs: remove it, and add it again';
     metrics.event('waiting job blocks its key', { group, topic, msgId, remedy });
   }
 

@@ -79,8 +79,6 @@ export class AttemptTable {
    * 30 s.
    */
   readonly dependent: WeakSet<Checkpoint> = new WeakSet();
-  /** Checkpoints of sleeping jobs whose flow needs a job that waits behind them in order by key. */
-  readonly deadlocked: WeakSet<Checkpoint> = new WeakSet();
   /** When each job that holds up a schedule has last reported progress (monotonic), by jobKeyOf(). */
   awaited: Map<string, number> = new Map();
   readonly #byGroup = new WeakMap<GroupState, WeakMap<TopicState, Attempts>>();
