@@ -6,7 +6,7 @@ import type { ClientCore } from '../client-core.ts';
 import { ReceivedBatch, type ReceivedMessage } from '../message.ts';
 import type { DeadLetter, DeadLetterPlace } from './dead-letter.ts';
 import { groupsOf } from './every-group.ts';
-import { BULK_PAGE } from './letter-pages.ts';
+import { BULK_PAGE, oldestFirst } from './letter-pages.ts';
 import { PULL_BYTES, pullBatches } from './pull-batches.ts';
 
 /** Long enough for an election to complete. */
@@ -55,17 +55,29 @@ export class DeadLetterReader {
     this.#topic = topic;
   }
 
-  /** Retried letters stay for weeks, so a few dead ones can lie among very many. Only their pages are read then. */
+  /** The letters of all broker groups, oldest first. */
+  async *all(): AsyncGenerator<DeadLetter> {
+    const groups = (await this.allRanges()).map(({ brokerName, offset, end }) => this.#pages(brokerName, offset, end));
+    for await (const letters of oldestFirst(groups)) yield* letters;
+  }
+
+  /** As all(), in pages, and without most of the letters that were retried. */
   async *perhapsDead(reading: Reading): AsyncGenerator<DeadLetter[]> {
-    for (const { brokerName, offset, end } of await this.allRanges()) {
-      const dead = end - offset > PAGE_DEAD_LETTERS ? await this.#deadOffsets(brokerName) : null;
-      if (dead === null) yield* this.#pages(brokerName, offset, end, { ...reading, pageSize: BULK_PAGE.letters });
-      let readTo = offset;
-      for (const from of dead ?? []) {
-        if (from < readTo) continue;
-        readTo = Math.min(end, from + PAGE_DEAD_LETTERS);
-        yield* this.#pages(brokerName, from, readTo, reading);
-      }
+    yield* oldestFirst((await this.allRanges()).map((range) => this.#perhapsDeadIn(range, reading)));
+  }
+
+  /** Retried letters stay for weeks, so a few dead ones can lie among very many. Only their pages are read then. */
+  async *#perhapsDeadIn(
+    { brokerName, offset, end }: DeadLetterPlace & { readonly end: number },
+    reading: Reading,
+  ): AsyncGenerator<DeadLetter[]> {
+    const dead = end - offset > PAGE_DEAD_LETTERS ? await this.#deadOffsets(brokerName) : null;
+    if (dead === null) yield* this.#pages(brokerName, offset, end, { ...reading, pageSize: BULK_PAGE.letters });
+    let readTo = offset;
+    for (const from of dead ?? []) {
+      if (from < readTo) continue;
+      readTo = Math.min(end, from + PAGE_DEAD_LETTERS);
+      yield* this.#pages(brokerName, from, readTo, reading);
     }
   }
 

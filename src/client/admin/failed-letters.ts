@@ -8,10 +8,18 @@ interface Failure {
 }
 
 /** The error of a letter that was not sent. It has the code of the letter that it must follow. */
-export class HeldBack extends LedgerError {}
+export class HeldBack extends LedgerError {
+  /** The error of the first letter, which was not held back itself. */
+  readonly failure: LedgerError;
+
+  constructor(reason: LedgerError, detail: string) {
+    super(reason.code, detail);
+    this.failure = reason instanceof HeldBack ? reason.failure : reason;
+  }
+}
 
 /**
- * The letters whose copies have failed. A job must not overtake such a part, nor a letter an earlier one with its
+ * The letters whose copies have failed or were refused. A job must not overtake such a part, nor a letter an earlier one with its
  * ordering key. Letters must be given in the order in which they are sent.
  */
 export class FailedLetters {
@@ -39,7 +47,7 @@ export class FailedLetters {
     const { msgId, reason } = failure;
     if (!(reason instanceof LedgerError)) return { status: 'rejected', reason };
     const detail = `${letter.msgId} must not overtake ${msgId}, which has failed: ${reason.detail}`;
-    return { status: 'rejected', reason: new HeldBack(reason.code, detail) };
+    return { status: 'rejected', reason: new HeldBack(reason, detail) };
   }
 
   #block(letter: DeadLetter, failure: Failure): void {

@@ -202,7 +202,7 @@ test.each([
 
 test('dead letters may be chosen by a function that takes its time', async () => {
   const letters = Object.assign(Object.create(DeadLetters.prototype) as DeadLetters, {
-    async *[Symbol.asyncIterator]() {
+    async *oldestFirst() {
       yield { offset: 1 };
     },
   });
