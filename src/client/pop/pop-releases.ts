@@ -19,7 +19,7 @@ interface Ports {
 export class PopReleases extends SharedRequests<Release> {
   constructor(clock: Clock, ports: Ports) {
     // A retry's delay counts from its entry, so a failure should seldom wait here.
-    super(clock, { maxRequests: 16, newRoom, ask: (releases) => ask(ports, releases) });
+    super(clock, { maxRequests: () => 16, newRoom, ask: (releases) => ask(ports, releases) });
   }
 }
 

@@ -6,7 +6,7 @@ type Listener = (error: LedgerError | null) => void;
 
 export interface Sharing<Item> {
   /** With this many requests unanswered, further items wait. */
-  readonly maxRequests: number;
+  maxRequests(): number;
   /** Begins a request. @returns a function that tells whether the next item still fits; the first one must */
   newRoom(): (item: Item) => boolean;
   /** @returns the errors, at the positions of their items @throws LedgerError */
@@ -31,6 +31,10 @@ export class SharedRequests<Item> {
     this.#sharing = sharing;
   }
 
+  get hasUnsent(): boolean {
+    return this.#items.length > 0;
+  }
+
   add(item: Item, listener: Listener): void {
     this.#items.push(item);
     this.#listeners.push(listener);
@@ -50,7 +54,7 @@ export class SharedRequests<Item> {
 
   /** Sends the items that need not wait for an earlier request. */
   send(): void {
-    while (this.#items.length > 0 && this.#requests.size < this.#sharing.maxRequests) {
+    while (this.#items.length > 0 && this.#requests.size < this.#sharing.maxRequests()) {
       const request = this.#request().then(() => {
         this.#requests.delete(request);
         this.send();

@@ -14,7 +14,7 @@ export interface NotePorts {
 export class NoteSender extends SharedRequests<Note> {
   constructor(clock: Clock, group: string, kind: NoteKind, ports: NotePorts) {
     super(clock, {
-      maxRequests: 4,
+      maxRequests: () => 4,
       newRoom: () => roomForNotes(group, kind),
       ask: async (notes) => {
         const expired = await ports.ask(kind, notes);
