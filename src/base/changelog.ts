@@ -1,7 +1,11 @@
-/** Leads from the error that a program of the last release meets to the step of the changelog that mends it. */
+/**
+ * Leads from the error that a program of the last release meets to the step of the changelog that mends it. An older
+ * Node loads this file for its refusal, so it imports nothing.
+ */
 
-/** Headings under "What you must change" in CHANGELOG.md. */
+/** "What you must change" in CHANGELOG.md, and the headings under it. */
 const SECTIONS = {
+  node: 'What you must change',
   brokers: 'Before you upgrade the brokers',
   handlers: 'Handlers and consumers',
   senders: 'Senders and other calls',

@@ -25,7 +25,7 @@ export async function explain(context: Context, error: unknown, command: Command
   const login = `set the variables LEDGERMQ_USER and LEDGERMQ_PASSWORD_FILE, or save the login with \`${program} context set NAME --endpoint URL --user USER --password-file FILE\` and add --context NAME`;
   note(
     context,
-    `ledgermq: ${describeFailure(error as Error).replace(/(?<=requires a login: )set the option .*/, login)}`,
+    `ledgermq: ${describeFailure(error as Error).replace(/(?<=requires a login: )set the option .*_FILE/, login)}`,
   );
   adviseIfLeaderless(context, error as Error);
   if (error instanceof NoBrokerError && error.mistakes.length === 0) explainSilence(context, error.endpoints);

@@ -1,17 +1,21 @@
 /** What worked with 0.7.0 and no longer does says what to change, and where the changelog has that step. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { PassThrough } from 'node:stream';
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { decodePem, readCertificates } from '../../../src/base/key-pair.ts';
+import { Exit } from '../../../src/cli/context.ts';
 import { parseDefinitions } from '../../../src/cli/definitions/file.ts';
 import { bodyLines } from '../../../src/cli/input/body-lines.ts';
 import { parseFilter } from '../../../src/cli/input/filters.ts';
 import { parseTime } from '../../../src/cli/input/times.ts';
+import { explain } from '../../../src/cli/output/advice.ts';
 import { waitMsOf } from '../../../src/client/attempts/retry-backoff.ts';
+import { Denials } from '../../../src/client/login.ts';
 import { parseConfigFile } from '../../../src/config/file.ts';
 import { readConfig } from '../../../src/config.ts';
 import { asUtf8 } from '../../../src/gateway/http-jobs/charset.ts';
-import { type ClientCredentials, LedgerClient } from '../../../src/index.ts';
+import { type ClientCredentials, LedgerClient, LedgerError } from '../../../src/index.ts';
 import { refuseUnchosenAccess } from '../../../src/server/process/exposure.ts';
 import { startTestBroker, type TestBroker } from '../../../src/testing.ts';
 
@@ -99,6 +103,17 @@ const PROGRAMS: readonly (readonly [name: string, words: string, run: Program])[
     'seconds in place of milliseconds',
     '1970',
     (client, topic) => client.producer().send({ topic, body: '', deliverAt: 1_800_000_000 }),
+  ],
+  [
+    'a command without a login',
+    'login',
+    async () => {
+      const denials = new Denials('ws://a:1', false);
+      denials.ended(new LedgerError('AUTHENTICATION_FAILED'), 0, 0);
+      const stderr = new PassThrough();
+      await explain({ env: {}, stdin: stderr, stdout: stderr, stderr, exit: Exit.done }, denials.error, null);
+      throw new Error(String(stderr.read()));
+    },
   ],
   ['a wildcard in a tag', 'paid*', async () => parseFilter('paid*')],
   ['a wait of a year', '40 days', async () => waitMsOf('the time of backOff()', 365 * 86_400_000)],
