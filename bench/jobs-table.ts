@@ -1,12 +1,10 @@
 /**
  * Measures jobs as applications make them, on LedgerMQ and its rivals, and prints the table. README.md describes the
- * flags.
+ * variables.
  */
 import { spawnSync } from 'node:child_process';
-import { readFileSync, writeFileSync } from 'node:fs';
 import { availableParallelism, cpus } from 'node:os';
 import { join } from 'node:path';
-import { parseArgs } from 'node:util';
 import { markdownTable, rangeOf, rangeText } from './ranges.ts';
 import type { Figures, Paced } from './rivals/jobs/measure.ts';
 
@@ -17,7 +15,6 @@ export interface Column {
   readonly distant: Paced[];
 }
 
-const HEADING = '## Jobs as applications make them';
 /** By the name of their script in rivals/. */
 const TITLES: Readonly<Record<string, string>> = {
   ledgermq: 'LedgerMQ',
@@ -52,12 +49,6 @@ const ROWS: Readonly<Record<string, (column: Column) => string>> = {
 export function jobsTable(columns: readonly Column[]): string {
   const rows = Object.entries(ROWS).map(([label, cellOf]) => [label, ...columns.map(cellOf)]);
   return markdownTable(['jobs of 200 bytes', ...columns.map(({ title }) => title)], rows);
-}
-
-/** Makes the text the first section of the page, in place of that of an earlier run. */
-export function withJobsSection(page: string, text: string): string {
-  const [introduction, ...sections] = page.split(/^(?=## )/m).filter((section) => !section.startsWith(HEADING));
-  return [introduction, `${HEADING}\n\n${text}\n\n`, ...sections].join('');
 }
 
 /** Without a row, the script only installs. @returns its output; null if it has failed */
@@ -98,7 +89,7 @@ function refuse(cause: string): never {
 }
 
 if (import.meta.main) {
-  const { values } = parseArgs({ options: { write: { type: 'boolean' } } });
+  if (process.argv.length > 2) refuse('takes no arguments; bench/README.md describes its variables');
   const { ROUNDS = '3', RIVALS = 'nats bullmq nats-go' } = process.env;
   // All rivals sync here, so their names in compare.sh mean the same.
   const scripts = [...new Set(['ledgermq', ...(RIVALS.replaceAll('-synced', '').match(/\S+/g) ?? [])])];
@@ -109,10 +100,5 @@ if (import.meta.main) {
   const table = jobsTable(measureAll(scripts, Number(ROUNDS)));
   const machine = `${availableParallelism()} cores (${cpus()[0]?.model.trim()}), with Node ${process.versions.node}`;
   const rounds = ROUNDS === '1' ? 'One round' : `Medians and ranges of ${ROUNDS} rounds`;
-  const text = `${rounds} of [\`npx node bench/jobs-table.ts\`](README.md#the-table-of-jobs) on ${machine}.\n\n${table}`;
-  console.log(text);
-  const page = join(import.meta.dirname, 'results.md');
-  if (values.write && process.exitCode === 1)
-    console.error('jobs-table.ts: results.md is unchanged, because measurements are missing');
-  else if (values.write) writeFileSync(page, withJobsSection(readFileSync(page, 'utf8'), text));
+  console.log(`${rounds} on ${machine}.\n\n${table}`);
 }

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { jobsTable, withJobsSection } from '../../../bench/jobs-table.ts';
+import { jobsTable } from '../../../bench/jobs-table.ts';
 import { highestRate } from '../../../bench/rivals/jobs/highest-rate.ts';
 
 test.each([130, 1900, 4000, 31_000, 250_000])(
@@ -41,9 +41,4 @@ test('the table has the median and the range of each figure, and marks rates tha
     '22,000',
     '–; –',
   ]);
-});
-
-test('a second run replaces its section, and keeps the rest of the page', () => {
-  const page = withJobsSection(withJobsSection('# Results\n\n## Disk\n\nbytes\n', 'first'), 'second');
-  expect(page).toBe('# Results\n\n## Jobs as applications make them\n\nsecond\n\n## Disk\n\nbytes\n');
 });
