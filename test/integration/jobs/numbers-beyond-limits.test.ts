@@ -93,7 +93,7 @@ test.each(TABLE)('context.%s = %o delays the retry by %d s', async (field, value
 
     expect(seen, kind).toEqual({
       delayS: KINDS[kind].isWorker || delayS < WATCHED_S ? delayS : NEVER,
-      errors: isReported ? [expect.stringContaining(`context.${field} must be`)] : [],
+      errors: isReported ? [expect.stringMatching(`context.${field} (is ignored: it )?must be`)] : [],
     });
   }
 });
