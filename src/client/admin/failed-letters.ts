@@ -1,6 +1,6 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import type { DeadLetter } from './dead-letter.ts';
-import { partsOf } from './flow-order.ts';
+import { keyOf, partsOf } from './flow-order.ts';
 
 interface Failure {
   readonly msgId: string;
@@ -19,8 +19,8 @@ export class HeldBack extends LedgerError {
 }
 
 /**
- * The letters whose copies have failed or were refused. A job must not overtake such a part, nor a letter an earlier one with its
- * ordering key. Letters must be given in the order in which they are sent.
+ * The letters whose copies have failed or were refused. A job must not overtake such a part, nor a letter an earlier
+ * one with its ordering key. Letters must be given in the order in which they are sent.
  */
 export class FailedLetters {
   readonly #group: string;
@@ -53,10 +53,4 @@ export class FailedLetters {
   #block(letter: DeadLetter, failure: Failure): void {
     for (const name of [letter.msgId, ...keyOf(letter)]) this.#failures.getOrInsert(name, failure);
   }
-}
-
-/** Empty if the letter has no ordering key. */
-function keyOf({ message, origin }: DeadLetter): string[] {
-  const orderingKey = message.hasSoundProperties ? message.orderingKey : undefined;
-  return orderingKey === undefined ? [] : [`${origin.topic} ${orderingKey}`];
 }

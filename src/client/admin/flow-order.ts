@@ -7,15 +7,23 @@ import { Property } from '../../protocol/properties.ts';
 import { queueNameOf } from './copy-sender.ts';
 import type { DeadLetter } from './dead-letter.ts';
 
-/** What the order needs of a dead letter. Of the properties, it reads only `after`. */
+/** What the order needs of a dead letter. Of the properties, it reads only `after` and the ordering key. */
 export interface FlowLetter extends Pick<DeadLetter, 'msgId' | 'origin' | 'offset' | 'deadTimeMs'> {
-  readonly message: Pick<DeadLetter['message'], 'property'>;
+  readonly message: Pick<DeadLetter['message'], 'property' | 'hasSoundProperties' | 'orderingKey'>;
 }
 
 interface Step<L> {
   readonly letter: L;
   /** The ids of its parts among the letters. */
   readonly parts: readonly string[];
+  /** The letter before it with its ordering key. That lies in another queue if the key has moved. */
+  ahead: Step<L> | undefined;
+}
+
+/** Empty if the letter has no ordering key. */
+export function keyOf({ message, origin }: FlowLetter): string[] {
+  const orderingKey = message.hasSoundProperties ? message.orderingKey : undefined;
+  return orderingKey === undefined ? [] : [`${origin.topic} ${orderingKey}`];
 }
 
 /** The jobs that a message waits for in this group. */
@@ -31,14 +39,14 @@ export function partsOf(message: FlowLetter['message'], group: string): readonly
 
 /**
  * Divides letters into rounds, to be retried one after the other. The parts of a job are in an earlier round, or before
- * it in its own queue. The letters of a queue keep their order, unless that would put a job before its part.
+ * it in its own queue. The letters of a queue or an ordering key keep their order, unless that would put a job before
+ * its part.
+ * @param letters the oldest first
  */
 export function* inFlowOrder<L extends FlowLetter>(letters: readonly L[], group: string): Generator<L[]> {
   if (letters.every(({ message }) => partsOf(message, group).length === 0)) return yield [...letters];
 
-  const ids = new Set(letters.map(({ msgId }) => msgId));
-  const partIdsOf = ({ message }: L): string[] => partsOf(message, group).map(({ msgId }) => msgId);
-  const steps = letters.map((letter) => ({ letter, parts: partIdsOf(letter).filter((id) => ids.has(id)) }));
+  const steps = stepsOf(letters, group);
   const dead = new Map(steps.map((step) => [step.letter.msgId, step]));
   const queues = [...Map.groupBy(steps, ({ letter }) => queueNameOf(letter.origin)).values()];
 
@@ -53,11 +61,28 @@ export function* inFlowOrder<L extends FlowLetter>(letters: readonly L[], group:
   }
 }
 
+function stepsOf<L extends FlowLetter>(letters: readonly L[], group: string): Step<L>[] {
+  const ids = new Set(letters.map(({ msgId }) => msgId));
+  const lastOfKey = new Map<string, Step<L>>();
+  return letters.map((letter) => {
+    const parts = partsOf(letter.message, group).flatMap(({ msgId }) => (ids.has(msgId) ? msgId : []));
+    const [key] = keyOf(letter);
+    if (key === undefined) return { letter, parts, ahead: undefined };
+
+    const step = { letter, parts, ahead: lastOfKey.get(key) };
+    lastOfKey.set(key, step);
+    return step;
+  });
+}
+
 function takeLeading<L extends FlowLetter>(queue: Step<L>[], dead: ReadonlyMap<string, Step<L>>): Step<L>[] {
   const taken = new Set<string>();
-  for (const [at, { letter, parts }] of queue.entries()) {
-    if (parts.some((id) => dead.has(id) && !taken.has(id))) return queue.splice(0, at);
-    taken.add(letter.msgId);
+  const isLeft = (id: string): boolean => dead.has(id) && !taken.has(id);
+  for (const [at, step] of queue.entries()) {
+    // A late part may have overtaken the letters of its key.
+    while (step.ahead !== undefined && !isLeft(step.ahead.letter.msgId)) step.ahead = step.ahead.ahead;
+    if (step.ahead !== undefined || step.parts.some(isLeft)) return queue.splice(0, at);
+    taken.add(step.letter.msgId);
   }
   return queue.splice(0);
 }
