@@ -75,13 +75,17 @@ function stepsOf<L extends FlowLetter>(letters: readonly L[], group: string): St
   });
 }
 
+/** Whether an earlier letter with its key is left. The one directly before it may have overtaken, as a late part. */
+function isBehindKey<L extends FlowLetter>(step: Step<L>, isLeft: (id: string) => boolean): boolean {
+  while (step.ahead !== undefined && !isLeft(step.ahead.letter.msgId)) step.ahead = step.ahead.ahead;
+  return step.ahead !== undefined;
+}
+
 function takeLeading<L extends FlowLetter>(queue: Step<L>[], dead: ReadonlyMap<string, Step<L>>): Step<L>[] {
   const taken = new Set<string>();
   const isLeft = (id: string): boolean => dead.has(id) && !taken.has(id);
   for (const [at, step] of queue.entries()) {
-    // A late part may have overtaken the letters of its key.
-    while (step.ahead !== undefined && !isLeft(step.ahead.letter.msgId)) step.ahead = step.ahead.ahead;
-    if (step.ahead !== undefined || step.parts.some(isLeft)) return queue.splice(0, at);
+    if (isBehindKey(step, isLeft) || step.parts.some(isLeft)) return queue.splice(0, at);
     taken.add(step.letter.msgId);
   }
   return queue.splice(0);
@@ -89,24 +93,30 @@ function takeLeading<L extends FlowLetter>(queue: Step<L>[], dead: ReadonlyMap<s
 
 /**
  * Each queue is blocked, so some part was retried and has died again after its job. Only such parts, and their own, may
- * overtake.
+ * overtake. They pass letters of their key only for the oldest job, because the others may still get their turn.
  */
 function takeLateParts<L extends FlowLetter>(
   queues: readonly Step<L>[][],
   dead: ReadonlyMap<string, Step<L>>,
 ): Step<L>[] {
-  const deadPartsOf = ({ parts }: Step<L>): Step<L>[] => parts.flatMap((id) => dead.get(id) ?? []);
-  const latePartsOf = (step: Step<L>): Step<L>[] =>
-    deadPartsOf(step).filter(({ letter }) => letter.deadTimeMs >= step.letter.deadTimeMs);
-  const late = new Set(queues.flatMap((queue) => queue.slice(0, 1)).flatMap(latePartsOf));
-  for (const step of late) for (const part of deadPartsOf(step)) late.add(part);
+  const heads = queues.flatMap((queue) => queue.slice(0, 1));
+  let ready = readyLateParts(heads, dead).filter((step) => !isBehindKey(step, (id) => dead.has(id)));
+  if (ready.length === 0) ready = readyLateParts([...dead.values().take(1)], dead);
 
-  const ready = [...late]
-    .filter((step) => deadPartsOf(step).length === 0)
-    .sort((a, b) => a.letter.offset - b.letter.offset);
   for (const step of ready) {
     const queue = queues.find((each) => each.includes(step));
     queue?.splice(queue.indexOf(step), 1);
   }
   return ready;
+}
+
+/** The late parts of these jobs, and the parts of those, that wait for no dead letter. */
+function readyLateParts<L extends FlowLetter>(jobs: readonly Step<L>[], dead: ReadonlyMap<string, Step<L>>): Step<L>[] {
+  const deadPartsOf = ({ parts }: Step<L>): Step<L>[] => parts.flatMap((id) => dead.get(id) ?? []);
+  const latePartsOf = (step: Step<L>): Step<L>[] =>
+    deadPartsOf(step).filter(({ letter }) => letter.deadTimeMs >= step.letter.deadTimeMs);
+  const late = new Set(jobs.flatMap(latePartsOf));
+  for (const step of late) for (const part of deadPartsOf(step)) late.add(part);
+
+  return [...late].filter((step) => deadPartsOf(step).length === 0).sort((a, b) => a.letter.offset - b.letter.offset);
 }

@@ -28,13 +28,15 @@ test.each([
   ['a part that has failed once does not overtake', 'A0E B0 C1B D1 E0', 'E AB CD'],
   ['a key that has moved keeps its order', 'A0 B1A:k C2:k D3', 'AD B C'],
   ['its late part overtakes the later letters of a key', 'A0C:k B1:k C1', 'C A B'],
+  ['a part that can wait for its key does', 'A0E:k C1B B0:k E0', 'E AB C'],
+  ['so does one that a later job needs', 'A0E:k C1B B0:k E0:k', 'E AB C'],
   ['a circle loses no letter', 'A0B B0A C0', 'ABC'],
 ])('%s', (_title, letters, rounds) => {
   expect(roundsOf(letters)).toBe(rounds);
 });
 
-test('only a part overtakes an earlier letter of its key, in whatever queues they lie', async () => {
-  const names = [...'ABCDEFGH'];
+test('parts precede their jobs, and only a part overtakes an earlier letter of its key', async () => {
+  const names = [...'89ABCDEF'];
   const letter = fc.record({
     queueId: fc.nat(2),
     key: fc.constantFrom('k', 'l', 'm'),
@@ -52,6 +54,9 @@ test('only a part overtakes an earlier letter of its key, in whatever queues the
       const rounds = roundsOf(all.map((l) => `${l.name}${l.queueId}${l.parts.join('')}:${l.key}`).join(' '));
       const order = rounds.split(' ').flatMap((round) => deaths.filter((name) => round.includes(name)));
       expect(order.toSorted()).toEqual(names);
+
+      for (const { name, parts } of all)
+        for (const part of parts) expect(order.indexOf(part)).toBeLessThan(order.indexOf(name));
 
       const parts = new Set(all.flatMap((each) => each.parts));
       for (const [at, { name, key }] of all.entries()) {
