@@ -57,7 +57,7 @@ function RemoveDialog({ state, narrowing, answer: { topic }, ...props }: DialogP
   const { group } = props;
   const effect =
     state === 'delayed'
-      ? 'The jobs are cancelled for all groups: others that read the topic lose them, too.'
+      ? 'The jobs are removed for all groups: others that read the topic lose them, too.'
       : [h(Name, { text: group }), ' will never get these jobs.'];
   return h(
     BulkDialog<ListedPlace>,

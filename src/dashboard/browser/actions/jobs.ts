@@ -121,7 +121,7 @@ function RemoveDialog({ job, ...props }: OneJob & Pick<ListDialogProps, 'onClose
     );
   const effect =
     answer.state === 'delayed'
-      ? 'The job is cancelled for all groups: others that read the topic lose it, too.'
+      ? 'The job is removed for all groups: others that read the topic lose it, too.'
       : [
           h(Name, { text: group }),
           ' will never get this job. It does not become a dead letter. Other groups still get it.',
