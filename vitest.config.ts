@@ -32,12 +32,15 @@ const PROJECTS = {
   },
   // Many of these files simulate a cluster in their own process. Brokers in other processes do not inherit the flags.
   integration: { execArgv: COLLECTOR },
+  // With those flags, a full collection would stop the main thread for longer than any turn of a broker.
+  turns: {},
   external: {},
   serial: { fileParallelism: false },
 };
 
 function projectOf(file: string): keyof typeof PROJECTS {
   if (SERIAL.has(file)) return 'serial';
+  if (file === 'test/integration/sim/quiet-month.test.ts') return 'turns';
   if (file.startsWith('test/integration/')) return 'integration';
   return EVERYDAY.has(file) ? 'unit' : 'external';
 }

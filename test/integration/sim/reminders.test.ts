@@ -4,7 +4,6 @@ import type { Io } from '../../../src/io/io.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import type { Server } from '../../../src/server.ts';
 import { ArchiveWorld } from '../../sim/archived-group.ts';
-import { FULL_REMINDERS, quietMonth } from '../../sim/quiet-month.ts';
 import { planned, untilEqual } from '../../sim/standby/scenarios.ts';
 import { TwoSites } from '../../sim/standby/two-sites.ts';
 import { twoYears } from '../../sim/two-years.ts';
@@ -19,18 +18,6 @@ const REMINDERS = Number(process.env['TEST_REMINDERS'] ?? 400);
 test.each(seedsOr([1]))(
   'seed %i: reminders wait through two years of trims, most are replaced, and the others run once and on time',
   (seed) => twoYears(seed, REMINDERS),
-  Math.max(240_000, 30 * REMINDERS),
-);
-
-test.each(seedsOr([1]))(
-  'seed %i: a quiet month writes at most ten times the size of the reminders, in short turns',
-  async (seed) => {
-    const isFull = REMINDERS >= FULL_REMINDERS;
-    const { writtenTimes, longestTurnMs } = await quietMonth(seed, isFull ? FULL_REMINDERS : FULL_REMINDERS / 32);
-    expect(writtenTimes).toBeLessThanOrEqual(10);
-    // The bound of a leader, in processor time. It depends on the machine, so the gate's small run does not assert it.
-    if (isFull) expect(longestTurnMs).toBeLessThanOrEqual(100);
-  },
   Math.max(240_000, 30 * REMINDERS),
 );
 

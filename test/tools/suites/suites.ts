@@ -140,10 +140,9 @@ export const OTHERS = {
     checks: testSeeds('test/integration/sim/full-disks.test.ts', { first: 101, blocks: 2, perBlock: 25 }),
   },
   reminders: {
-    checks: testSeeds('test/integration/sim/reminders.test.ts', { first: 2, blocks: 1, perBlock: 1 }).map((check) => ({
-      ...check,
-      env: { ...check.env, TEST_REMINDERS: '100000' },
-    })),
+    checks: ['test/integration/sim/quiet-month.test.ts', 'test/integration/sim/reminders.test.ts']
+      .flatMap((file) => testSeeds(file, { first: 2, blocks: 1, perBlock: 1 }))
+      .map((check) => ({ ...check, env: { ...check.env, TEST_REMINDERS: '100000' } })),
   },
   'application-seeds': {
     checks: testSeeds('test/integration/sim/application.test.ts', { first: 101, blocks: 2, perBlock: 5 }),
