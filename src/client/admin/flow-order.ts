@@ -100,14 +100,24 @@ function takeLateParts<L extends FlowLetter>(
   dead: ReadonlyMap<string, Step<L>>,
 ): Step<L>[] {
   const heads = queues.flatMap((queue) => queue.slice(0, 1));
-  let ready = readyLateParts(heads, dead).filter((step) => !isBehindKey(step, (id) => dead.has(id)));
-  if (ready.length === 0) ready = readyLateParts([...dead.values().take(1)], dead);
+  const [oldestId] = dead.keys();
+  const oldest = heads.filter(({ letter }) => letter.msgId === oldestId);
+  const inTurn = inTurnOfKey(readyLateParts(heads, dead), dead);
+  const ready = inTurn.length > 0 ? inTurn : readyLateParts(oldest, dead);
 
   for (const step of ready) {
     const queue = queues.find((each) => each.includes(step));
     queue?.splice(queue.indexOf(step), 1);
   }
   return ready;
+}
+
+/** Those that can be retried together without passing a letter of their key. */
+function inTurnOfKey<L extends FlowLetter>(steps: readonly Step<L>[], dead: ReadonlyMap<string, Step<L>>): Step<L>[] {
+  const taken = new Map<string, Step<L>>();
+  for (const step of steps)
+    if (!isBehindKey(step, (id) => dead.has(id) && !taken.has(id))) taken.set(step.letter.msgId, step);
+  return [...taken.values()];
 }
 
 /** The late parts of these jobs, and the parts of those, that wait for no dead letter. */

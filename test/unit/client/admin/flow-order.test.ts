@@ -30,6 +30,8 @@ test.each([
   ['its late part overtakes the later letters of a key', 'A0C:k B1:k C1', 'C A B'],
   ['a part that can wait for its key does', 'A0E:k C1B B0:k E0', 'E AB C'],
   ['so does one that a later job needs', 'A0E:k C1B B0:k E0:k', 'E AB C'],
+  ['late parts with one key share a round', 'A0DC B0 C0:k D0:k', 'CD AB'],
+  ['a job that has died twice follows its part', 'A0B:k B0:k A0B:k', 'B AA'],
   ['a circle loses no letter', 'A0B B0A C0', 'ABC'],
 ])('%s', (_title, letters, rounds) => {
   expect(roundsOf(letters)).toBe(rounds);
