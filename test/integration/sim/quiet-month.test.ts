@@ -13,5 +13,5 @@ test.each(seedsOr([1]))(
     // The bound of a leader, in processor time. It depends on the machine, so the gate's small run does not assert it.
     if (IS_FULL) expect(longestTurnMs).toBeLessThanOrEqual(100);
   },
-  900_000,
+  IS_FULL ? 3_000_000 : 240_000,
 );
