@@ -14,9 +14,8 @@ interface Job {
 
 /** Makes a job about 200 bytes of JSON. */
 const TEXT = 'a'.repeat(165);
-/** With it, the process that adds and the one that works have the same clock. */
-const ORIGIN_MS = Number(process.hrtime.bigint()) / 1e6 - performance.now();
-const nowMs = (): number => ORIGIN_MS + performance.now();
+/** Unlike performance.now(), this clock is the same in the process that adds and the one that works. */
+const nowMs = (): number => Number(process.hrtime.bigint()) / 1e6;
 const newJob = (): Job => ({ addedMs: nowMs(), text: TEXT });
 
 const [broker = '', address = ''] = process.argv.slice(2);
