@@ -3,6 +3,6 @@ apiVersion: v2
 name: ledgermq
 description: A message broker cluster with the semantics of Apache RocketMQ, replicated with Raft.
 type: application
-version: 0.8.0
-appVersion: 0.8.0
+version: 0.9.0
+appVersion: 0.9.0
 kubeVersion: '>=1.32.0-0'

@@ -51,7 +51,7 @@ spec:
             matchLabels: { app.kubernetes.io/name: ledgermq, app.kubernetes.io/component: broker }
       containers:
         - name: broker
-          image: ledgermq:0.8.0
+          image: ledgermq:0.9.0
           command: [sh, -c]
           # LEDGERMQ_REPLICAS names the replicas that form the group. A pod with a higher ordinal also names itself. It waits to be added
           # (`raft add`), and running pods need no restart for that. Clients in other namespaces need the longer name.
