@@ -5,7 +5,6 @@ set -eu
 here=$(cd "$(dirname "$0")/.." && pwd)
 dir=$(mktemp -d "${DIR:-${TMPDIR:-/tmp}}/ledgermq-milestones-XXXXXX")
 log="$dir/dev.out"
-PATH="$here/node_modules/.bin:$PATH"
 cluster=
 waiting=
 cli() { node "$here/src/cli/main.ts" "$@"; }

@@ -3,7 +3,6 @@
 set -euo pipefail
 rivals=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 project=$(cd "$rivals/../.." && pwd)
-PATH=$project/node_modules/.bin:$PATH
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/ledgermq
 export SECONDS_EACH=${SECONDS_EACH:-15} WARMUP=${WARMUP:-15} PACED_WARMUP=${PACED_WARMUP:-45} JAVA_WARMUP=${JAVA_WARMUP:-30}
 export BODY_BYTES=${BODY_BYTES:-1024}

@@ -1,18 +1,17 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
+import { nodeRefusal } from '../../../src/base/oldest-node.ts';
 import { CONTEXT, parseCopy, parseDockerfile } from './dockerfile.ts';
-import { ROOT } from './tools.ts';
 
 describe('k8s/Dockerfile', () => {
   const stages = parseDockerfile();
   const last = stages.at(-1);
 
-  test('the image runs the Node that the tests run, in an exact version', () => {
-    const { devDependencies } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as {
-      devDependencies: { node: string };
-    };
-    for (const { image } of stages) expect(image).toBe(`node:${devDependencies.node}-bookworm-slim`);
+  test('all stages have the same supported Node, in an exact version', () => {
+    const [, version = ''] = /^node:(\d+\.\d+\.\d+)-/.exec(last?.image ?? '') ?? [];
+    for (const { image } of stages) expect(image).toBe(`node:${version}-bookworm-slim`);
+    expect(nodeRefusal(version)).toBeNull();
   });
 
   test('what it copies is there, and nothing from outside comes into the last stage', () => {

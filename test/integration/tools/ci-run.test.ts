@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from 'vitest';
 import { SUITE_NAMES } from '../../tools/suites/suites.ts';
-import { FakeCheckout, reportOf } from './fake-checkout.ts';
+import { FakeCheckout, INSTALL, reportOf } from './fake-checkout.ts';
 
 const ONE_FAILED = { status: 1, total: expect.stringMatching(/^\d+ passed, 1 failed$/) };
 
@@ -10,16 +10,29 @@ beforeEach(() => {
 });
 
 describe('the gate', () => {
-  test('begins with npm cit, and runs only its own suites', () => {
+  test('installs, begins with npm test, and runs only its own suites', () => {
     for (const folder of ['unit', 'integration/sim', 'integration/cli']) checkout.write(`test/${folder}/one.test.ts`);
     const gate = checkout.run([]);
-    expect(gate).toMatchObject({ status: 0, firstCall: 'cit', total: expect.stringMatching(/^\d+ passed, 0 failed$/) });
+    expect(gate).toMatchObject({ status: 0, total: expect.stringMatching(/^\d+ passed, 0 failed$/) });
+    expect(gate.calls.slice(0, 2)).toEqual([INSTALL, 'test']);
     expect(gate.ran.filter((call) => call.includes('one.test.ts'))).toEqual([
       'test -- test/integration/sim/one.test.ts',
     ]);
   });
 
-  test.each(['cit', 'install-missing', 'chromium', '--replay', 'canary'])('fails if %s fails', (failAt) => {
+  test('counts the everyday tests with those of the other suites', () => {
+    const report = reportOf({ one: 'passed', two: 'passed', three: 'failed' });
+    expect(checkout.run(['cli', 'everyday'], { report }).total).toBe('4 passed, 2 failed');
+  });
+
+  test('fails if npm test fails, and still runs the other suites', () => {
+    const gate = checkout.run([], { failAt: '[test]' });
+    expect(gate).toMatchObject(ONE_FAILED);
+    expect(gate.stdout).toContain('== failed: npm test');
+    expect(gate.ran).toContain('run -s check --');
+  });
+
+  test.each([INSTALL, 'chromium', '--replay', 'canary'])('fails if %s fails', (failAt) => {
     expect(checkout.run([], { failAt })).toMatchObject(ONE_FAILED);
   });
 });

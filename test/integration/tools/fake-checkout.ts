@@ -6,13 +6,16 @@ import { tempDisk } from '../../tools/support/temp-disk.ts';
 
 /**
  * Notes its arguments, and reports $REPORT as vitest does. It fails if they have $FAIL, and interrupts its caller if
- * they have $STOP.
+ * they have $STOP. Both can match the whole arguments, as in `[test]`.
  */
 const PROGRAM = `#!/bin/sh
 echo "$*" >>"$CALLS"
 [ -z "$VITEST_JSON" ] || printf %s "$REPORT" >"$VITEST_JSON"
-case "$*" in *"$FAIL"*) exit 1 ;; *"$STOP"*) kill $PPID && exec sleep 100 ;; esac
+case "[$*]" in *"$FAIL"*) exit 1 ;; *"$STOP"*) kill $PPID && exec sleep 100 ;; esac
 `;
+
+/** Each run begins with this call, because the checkout never gets a node_modules. */
+export const INSTALL = 'ci --include=dev --ignore-scripts';
 
 /** @param tests the status of each title */
 export function reportOf(tests: Record<string, string>): string {
@@ -28,7 +31,7 @@ export class FakeCheckout {
   readonly #root = join(this.#outside, 'checkout');
 
   constructor() {
-    for (const path of ['.ci/run', 'package.json', 'test/tools/suites'])
+    for (const path of ['.ci/run', 'install.ts', 'package.json', 'test/tools/suites'])
       cpSync(join(ROOT, path), join(this.#root, path), { recursive: true });
     for (const path of ['../npm', '.ci/install-packages', 'test/external/k8s/with-helm.sh']) this.write(path, PROGRAM);
     this.git('init', '-q');
@@ -65,7 +68,7 @@ export class FakeCheckout {
     });
 
     const calls = readFileSync(callsFile, 'utf8').split('\n');
-    const ran = calls.filter((call) => call !== '' && !call.includes('install-missing'));
-    return { status, stdout, stderr, total: stdout.trim().split('\n').at(-1), firstCall: calls[0], ran };
+    const ran = calls.filter((call) => call !== '' && call !== INSTALL);
+    return { status, stdout, stderr, total: stdout.trim().split('\n').at(-1), calls, ran };
   }
 }

@@ -20,13 +20,16 @@ function installationsOf(name: SuiteName): Check[] {
 }
 
 function checksOf(name: SuiteName): readonly Check[] {
+  // Without a path, vitest's configuration chooses these tests.
+  if (name === 'everyday') return [{ name: 'npm test', command: ['npm', 'test'], titles: '' }];
+
   const { tests, testCommand = ['npm', 'test', '--'], checks = [] } = SUITES[name];
   return tests === undefined ? checks : [{ name, command: [...testCommand, ...testsOf(name)], titles: '' }, ...checks];
 }
 
 /**
- * Runs the suites in order, and those for the background beside them. A failure does not end the run, but the signal
- * does.
+ * Runs the everyday tests alone, as users do. Then runs the other suites in order, and those for the background beside
+ * them. A failure does not end the run, but the signal does.
  */
 export async function runSuites(
   names: readonly SuiteName[],
@@ -66,7 +69,10 @@ export async function runSuites(
     }
   }
 
-  const lanes = Map.groupBy(names, (name) => SUITES[name].isBackground);
+  if (names.includes('everyday')) await runSuite('everyday');
+
+  const others = names.filter((name) => name !== 'everyday');
+  const lanes = Map.groupBy(others, (name) => SUITES[name].isBackground);
   await Promise.all(
     [...lanes.values()].map(async (lane) => {
       for (const name of lane) if (!signal.aborted) await runSuite(name);

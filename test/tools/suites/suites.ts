@@ -19,7 +19,7 @@ export const GATE = {
       script('types'),
       script('types', '-p', 'src/dashboard/browser'),
       script('check'),
-      { name: 'lock file', command: ['npm', 'ci', '--dry-run', '--loglevel=error'] },
+      { name: 'lock file', command: ['npm', 'ci', '--dry-run', '--ignore-scripts', '--loglevel=error'] },
     ],
   },
   manifests: {
