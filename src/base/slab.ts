@@ -1,8 +1,8 @@
 /**
- * As large as a slab of Node's buffer pool, from which `ws` takes the header of every frame: a queued view keeps its
- * slab alive.
+ * A queued frame keeps its slab alive. It does the same to a slab of Node's buffer pool, from which `ws` takes its
+ * header, so ours are as large as those. `Buffer.poolSize` is not read, because an application may change it.
  */
-const SLAB_BYTES = 8 * 1024;
+const SLAB_BYTES = 64 * 1024;
 const LARGEST_SHARED_BYTES = 2048;
 
 let slab = new ArrayBuffer(0);
