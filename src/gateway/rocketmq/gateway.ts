@@ -79,8 +79,8 @@ export class RocketMqGateway {
   readonly #grpc: GrpcServer;
   readonly #servers: Readonly<Record<Protocol, (socket: AcceptedSocket) => void>>;
   readonly #sockets = new Set<AcceptedSocket>();
-  /** Empty if the broker's thread has the ports. */
-  readonly #ports = new Map<Protocol, SocketPort>();
+  /** Null in a broker, whose own thread has the ports. */
+  #grpcPort: SocketPort | null = null;
   #isStopping = false;
 
   /** @param onError called with errors that are bugs @param users default: no client can log in */
@@ -160,17 +160,11 @@ export class RocketMqGateway {
 
   /** A gateway with its own port for gRPC. */
   static async listen(...given: ConstructorParameters<typeof RocketMqGateway>): Promise<RocketMqGateway> {
-    const [{ port }, , onError] = given;
+    const [{ host, port }, { clock }, onBlocked] = given;
     const gateway = new RocketMqGateway(...given);
-    await gateway.listen('grpc', port, onError);
+    const accept = (socket: AcceptedSocket): void => gateway.accept('grpc', socket);
+    gateway.#grpcPort = await SocketPort.open({ host, port, clock, isForOtherThread: false, accept, onBlocked });
     return gateway;
-  }
-
-  /** Opens a port in this thread. @param onBlocked see SocketPort */
-  async listen(protocol: Protocol, port: number, onBlocked: (error: Error) => void): Promise<void> {
-    const options = { host: this.#settings.host, port, clock: this.#clock, isForOtherThread: false, onBlocked };
-    const opened = await SocketPort.open({ ...options, accept: (socket) => this.accept(protocol, socket) });
-    this.#ports.set(protocol, opened);
   }
 
   accept(protocol: Protocol, socket: AcceptedSocket): void {
@@ -200,7 +194,7 @@ export class RocketMqGateway {
   /** Sends the clients of these protocols to other brokers, and waits for their open calls. */
   async drain(protocols: readonly Protocol[] = ['grpc', 'remoting']): Promise<void> {
     this.#isStopping = true;
-    for (const protocol of protocols) this.#ports.get(protocol)?.close();
+    if (protocols.includes('grpc')) this.#grpcPort?.close();
 
     const drained = protocols.map((protocol) => (protocol === 'grpc' ? this.#drainGrpc() : this.#remoting.drain()));
     await Promise.all(drained);
@@ -215,7 +209,7 @@ export class RocketMqGateway {
   }
 
   async close(): Promise<void> {
-    for (const port of this.#ports.values()) port.close();
+    this.#grpcPort?.close();
     const closed = [...this.#sockets].map(
       (socket) => new Promise((resolve) => socket.destroy().once('close', resolve)),
     );

@@ -7,8 +7,6 @@ import type { SigningUser } from './logins.ts';
 /** What the broker sends to the thread of the gateway. The settings come first, as the thread's own data. */
 export type ToGateway =
   | { readonly kind: 'accept'; readonly protocol: Protocol; readonly socket: AcceptedSocket }
-  /** The thread opens this port itself, because sockets cannot move to it. */
-  | { readonly kind: 'listen'; readonly protocol: Protocol; readonly port: number }
   | { readonly kind: 'keys'; readonly keys: TlsKeys }
   | { readonly kind: 'count' }
   /** The answer to `user`. */
@@ -31,9 +29,6 @@ export interface GatewayThreadData extends GatewaySettings {
 export type FromGateway =
   | { readonly kind: 'loaded' }
   | { readonly kind: 'accepted' }
-  | { readonly kind: 'listening' }
-  /** A port of `listen` is not free. The thread keeps trying. */
-  | { readonly kind: 'blocked'; readonly port: number; readonly reason: string }
   | { readonly kind: 'counted'; readonly counts: GatewayCounts }
   | { readonly kind: `${Protocol}Drained` }
   /** The answer to `linger`. */

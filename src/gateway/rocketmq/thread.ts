@@ -17,8 +17,6 @@ export interface GatewayEvents {
   readonly onRefused: (address: string, reason: string) => void;
   /** The gateway has rejected the certificate of a broker. Called for each attempt to connect. */
   readonly onUnverified: (endpoint: string, reason: string) => void;
-  /** A port of listen() is not free. */
-  readonly onBlocked: (port: number, reason: string) => void;
   /** The thread has ended without being asked. */
   readonly onEnded: (error: string) => void;
 }
@@ -118,12 +116,6 @@ export class GatewayThread {
     }
   }
 
-  /** Lets the thread open a port itself. Resolves when it has tried, or has ended. */
-  async listen(protocol: Protocol, port: number): Promise<void> {
-    this.#post({ kind: 'listen', protocol, port });
-    await this.#nextMessage('listening').catch(() => undefined);
-  }
-
   /** @throws Error if the thread has ended */
   async counts(): Promise<GatewayCounts> {
     this.#post({ kind: 'count' });
@@ -168,7 +160,6 @@ export class GatewayThread {
   #received(message: FromGateway): void {
     if (message.kind === 'failed') this.#events.onFailed(message.error);
     else if (message.kind === 'accepted') this.#moving--;
-    else if (message.kind === 'blocked') this.#events.onBlocked(message.port, message.reason);
     else if (message.kind === 'refused') this.#events.onRefused(message.address, message.reason);
     else if (message.kind === 'unverified') this.#events.onUnverified(message.endpoint, message.reason);
     else if (message.kind === 'user') this.#post({ ...message, user: this.#users.find(message.name) });

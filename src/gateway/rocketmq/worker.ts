@@ -50,12 +50,6 @@ async function obey(message: ToGateway): Promise<void> {
       gateway.accept(message.protocol, message.socket);
       notify({ kind: 'accepted' });
       return;
-    case 'listen':
-      await gateway.listen(message.protocol, message.port, (error) =>
-        notify({ kind: 'blocked', port: message.port, reason: error.message }),
-      );
-      notify({ kind: 'listening' });
-      return;
     case 'keys':
       keys = message.keys;
       return;

@@ -1,4 +1,4 @@
-import { createServer, type Server, Socket } from 'node:net';
+import { createServer, type Server, type Socket } from 'node:net';
 import type { Clock, Timer } from '../clock.ts';
 import { listenerOf } from './sockets.ts';
 
@@ -56,22 +56,5 @@ export class SocketPort {
       this.#timer = clock.setTimer(RETRY_MS, () => void this.#listen());
     }
     if (this.#isClosed) this.close();
-  }
-}
-
-/**
- * Whether a socket can move to another thread. Bun and Node before 26.6 cannot do that. On Windows it needs
- * Node 26.7, and no test covers it.
- */
-export function canMoveSockets(): boolean {
-  const socket = new Socket();
-  try {
-    structuredClone(socket, { transfer: [socket] });
-    return false;
-  } catch (error) {
-    // Only a Node that can move sockets objects that this one is not connected.
-    return (
-      (error as NodeJS.ErrnoException).code === 'ERR_WORKER_HANDLE_NOT_TRANSFERABLE' && process.platform !== 'win32'
-    );
   }
 }

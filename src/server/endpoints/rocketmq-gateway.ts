@@ -8,7 +8,7 @@ import { GatewayThread, type GatewayThreadOptions } from '../../gateway/rocketmq
 import type { Timer } from '../../io/clock.ts';
 import type { Io } from '../../io/io.ts';
 import { programFile } from '../../io/node/programs.ts';
-import { type AcceptedSocket, canMoveSockets, SocketPort } from '../../io/node/socket-port.ts';
+import { type AcceptedSocket, SocketPort } from '../../io/node/socket-port.ts';
 import { untilBeat } from '../../io/waits.ts';
 import type { ReportEvent } from '../../metrics/events.ts';
 import { descriptorShares } from '../descriptors.ts';
@@ -24,8 +24,6 @@ export interface RocketMqPorts {
   readonly logins: () => Logins | null;
   /** Whether the gateway of any broker is connected to this one. */
   readonly hasGateways: () => boolean;
-  /** Default: canMoveSockets(). */
-  readonly movesSockets?: boolean;
 }
 
 type PortIo = Pick<Io, 'clock' | 'descriptorLimit'>;
@@ -44,17 +42,13 @@ const TRUST_REMEDY =
  * theirs restarts, and give up after a few seconds.
  *
  * The ports never change their owner, which would refuse clients for a moment. This thread accepts each connection and
- * moves it to the gateway's thread. Where Node cannot do that, the gateway runs from the start and has the ports
- * itself.
+ * moves it to the gateway's thread.
  */
 export class RocketMqPort {
   readonly #event: ReportEvent;
   readonly #options: GatewayThreadOptions;
   readonly #config: BrokerConfig;
   readonly #hasGateways: () => boolean;
-  readonly #movesSockets: boolean;
-  /** The ports that the gateway's thread opens itself. */
-  readonly #threadPorts = new Map<Protocol, number>();
   readonly #ports = new Map<Protocol, SocketPort>();
   /** It may still be loading. */
   #thread: GatewayThread | null = null;
@@ -64,7 +58,7 @@ export class RocketMqPort {
 
   private constructor(
     config: BrokerConfig,
-    { tls, access, logins, hasGateways, movesSockets = canMoveSockets() }: RocketMqPorts,
+    { tls, access, logins, hasGateways }: RocketMqPorts,
     { clock, descriptorLimit }: PortIo,
     event: ReportEvent,
   ) {
@@ -74,7 +68,6 @@ export class RocketMqPort {
     this.#event = event;
     this.#config = config;
     this.#hasGateways = hasGateways;
-    this.#movesSockets = movesSockets;
 
     this.#options = {
       program: WORKER,
@@ -107,25 +100,14 @@ export class RocketMqPort {
         onRefused: (address, reason) => event('connection refused', { port: 'rocketmq', address, reason }),
         onUnverified: (endpoint, reason) =>
           event('rocketmq gateway cannot verify a broker', { endpoint, reason, remedy: TRUST_REMEDY }),
-        onBlocked: (port, reason) => event('rocketmq port closed', { port, reason, remedy: PORT_REMEDY }),
         onEnded: (error) => event('rocketmq gateway ended', { error }),
       },
     };
   }
 
-  /** Call it before the replica starts, so that open() takes no time. @returns null if the ports are switched off */
-  static async prepare(
-    config: BrokerConfig,
-    ports: RocketMqPorts,
-    io: PortIo,
-    event: ReportEvent,
-  ): Promise<RocketMqPort | null> {
-    if (config.rocketmqClients === 'off') return null;
-
-    const prepared = new RocketMqPort(config, ports, io, event);
-    if (!prepared.#movesSockets) prepared.#start();
-    await prepared.#thread?.loaded;
-    return prepared;
+  /** @returns null if the ports are switched off */
+  static of(config: BrokerConfig, ports: RocketMqPorts, io: PortIo, event: ReportEvent): RocketMqPort | null {
+    return config.rocketmqClients === 'off' ? null : new RocketMqPort(config, ports, io, event);
   }
 
   /** A port that cannot be opened does not keep the broker from its own work. */
@@ -195,21 +177,20 @@ export class RocketMqPort {
   }
 
   async #open(protocol: Protocol, port: number): Promise<void> {
-    const { clock, events } = this.#options;
+    const blocked = (reason: string): void =>
+      this.#event('rocketmq port closed', { port, reason, remedy: PORT_REMEDY });
     const neighbour = replicaWithPort(this.#config, port);
+    if (neighbour !== null) return blocked(`replica ${neighbour} on the same host needs it`);
 
-    if (neighbour !== null) {
-      events.onBlocked(port, `replica ${neighbour} on the same host needs it`);
-    } else if (this.#movesSockets) {
-      const accept = (socket: AcceptedSocket): void => this.#accept(protocol, port, socket);
-      const onBlocked = ({ message }: Error): void => events.onBlocked(port, message);
-      const { host } = this.#config;
-      const opened = await SocketPort.open({ host, port, clock, isForOtherThread: true, accept, onBlocked });
-      this.#ports.set(protocol, opened);
-    } else {
-      this.#threadPorts.set(protocol, port);
-      await this.#thread?.listen(protocol, port);
-    }
+    const opened = await SocketPort.open({
+      host: this.#config.host,
+      port,
+      clock: this.#options.clock,
+      isForOtherThread: true,
+      accept: (socket) => this.#accept(protocol, port, socket),
+      onBlocked: ({ message }) => blocked(message),
+    });
+    this.#ports.set(protocol, opened);
   }
 
   #accept(protocol: Protocol, port: number, socket: AcceptedSocket): void {
@@ -222,7 +203,7 @@ export class RocketMqPort {
     const { clock } = this.#options;
     this.#timer = clock.setTimer(untilBeat(clock, LOOK_FOR_GATEWAYS_MS), () => {
       const mayStart = clock.monotonicMs() - this.#startedMs >= START_AGAIN_MS;
-      if (mayStart && (!this.#movesSockets || this.#hasGateways())) this.#start();
+      if (mayStart && this.#hasGateways()) this.#start();
       this.#watch();
     });
   }
@@ -239,7 +220,6 @@ export class RocketMqPort {
       return;
     }
 
-    for (const [protocol, number] of this.#threadPorts) void this.#thread.listen(protocol, number);
     void this.#thread.loaded.then((isLoaded) => {
       if (isLoaded) this.#event('rocketmq gateway started', { port });
     });

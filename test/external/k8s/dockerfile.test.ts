@@ -11,7 +11,7 @@ describe('k8s/Dockerfile', () => {
   test('all stages have the same supported Node, in an exact version', () => {
     const [, version = ''] = /^node:(\d+\.\d+\.\d+)-/.exec(last?.image ?? '') ?? [];
     for (const { image } of stages) expect(image).toBe(`node:${version}-bookworm-slim`);
-    expect(nodeRefusal(version)).toBeNull();
+    expect(nodeRefusal({ node: version })).toBeNull();
   });
 
   test('what it copies is there, and nothing from outside comes into the last stage', () => {

@@ -17,15 +17,21 @@ describe('what depends on the machine', () => {
     expect(crc32(bytes.subarray(20), crc32(bytes.subarray(0, 20)))).toBe(crc32(bytes));
   });
 
-  test.for(['22.15.0', '24.21.0', '25.9.0', '26.0.0'])('Node %s is refused', (version) => {
-    expect(nodeRefusal(version)).toBe(`needs Node 26.1 or newer; this is Node ${version}`);
+  test.for(['22.15.0', '24.21.0', '25.9.0', '26.0.0', '26.6.1'])('Node %s is refused', (version) => {
+    expect(nodeRefusal({ node: version })).toBe(`needs Node 26.7 or newer; this is Node ${version}`);
   });
 
-  test.for(['26.1.0', '26.10.0', '27.0.0-nightly'])('Node %s is admitted', (version) => {
-    expect(nodeRefusal(version)).toBeNull();
+  test.for(['26.7.0', '26.10.0', '27.0.0-nightly'])('Node %s is admitted', (version) => {
+    expect(nodeRefusal({ node: version })).toBeNull();
+  });
+
+  test('Deno is admitted from the Node that the client needs', () => {
+    expect(nodeRefusal({ node: '26.5.1', deno: '2.9.11' })).toBeNull();
+    expect(nodeRefusal({ node: '24.2.0', deno: '2.5.0' })).toBe('needs Node 26.1 or newer; this is Node 24.2.0');
   });
 
   test('package.json asks for the same Node', () => {
     expect(manifest.engines.node).toBe(`>=${OLDEST_NODE}`);
+    expect(manifest.devEngines.runtime.version).toBe(manifest.engines.node);
   });
 });

@@ -131,7 +131,7 @@ test('with clientTls=required, clients need TLS, and they never get the login of
 });
 
 /** The ports alone, without a broker. */
-async function openPorts(flags: Readonly<Record<string, string | number>>, movesSockets = true) {
+async function openPorts(flags: Readonly<Record<string, string | number>>) {
   const [config, io] = [resolveConfig({ flags }), nodeIo()];
   const closed: unknown[] = [];
   const report: ReportEvent = (event, fields) => event === 'rocketmq port closed' && closed.push(fields);
@@ -140,9 +140,8 @@ async function openPorts(flags: Readonly<Record<string, string | number>>, moves
     access: {},
     logins: () => null,
     hasGateways: () => false,
-    movesSockets,
   };
-  const opened = await RocketMqPort.prepare(config, ports, io, report);
+  const opened = RocketMqPort.of(config, ports, io, report);
   await opened?.open();
   return { opened, closed, [Symbol.asyncDispose]: async () => opened?.close() };
 }
@@ -160,19 +159,16 @@ test('the ports stay closed if they are switched off, or belong to another repli
   expect(ports.closed).toEqual([closedPort(port + 4, 'replica 2'), closedPort(port + 3, 'replica 2')]);
 });
 
-test.each([true, false])(
-  'a port in use is reported once, and served when it is free; sockets can move: %s',
-  async (movesSockets) => {
-    const port = await freeBasePort('127.0.0.1', 1);
-    const other = createServer().listen(port + 3, '127.0.0.1');
-    await once(other, 'listening');
-    await using ports = await openPorts({ port }, movesSockets);
-    await once(other.close(), 'close');
-    const ask = async (): Promise<string> => {
-      await using client = new TestClient(port + 3);
-      return (await client.ask('getRouteInfoByTopic')).remark;
-    };
-    await expect.poll(ask, { timeout: 30_000 }).toBe('the request has no field topic');
-    expect(ports.closed).toEqual([closedPort(port + 3, `127.0.0.1:${port + 3}`)]);
-  },
-);
+test('a port in use is reported once, and served when it is free', async () => {
+  const port = await freeBasePort('127.0.0.1', 1);
+  const other = createServer().listen(port + 3, '127.0.0.1');
+  await once(other, 'listening');
+  await using ports = await openPorts({ port });
+  await once(other.close(), 'close');
+  const ask = async (): Promise<string> => {
+    await using client = new TestClient(port + 3);
+    return (await client.ask('getRouteInfoByTopic')).remark;
+  };
+  await expect.poll(ask, { timeout: 30_000 }).toBe('the request has no field topic');
+  expect(ports.closed).toEqual([closedPort(port + 3, `127.0.0.1:${port + 3}`)]);
+});

@@ -34,7 +34,6 @@ function start(text: string, errors: string[] = []): GatewayThread {
     onFailed: () => undefined,
     onRefused: () => undefined,
     onUnverified: () => undefined,
-    onBlocked: () => undefined,
     onEnded: (error: string) => errors.push(error),
   };
   const users = { find: () => ({ passwords: [], reason: '', isCertain: true }), failed: () => undefined };
