@@ -27,7 +27,7 @@ async function useMark(marks: RedisMarks, result: string): Promise<void> {
 }
 
 test('RedisMarks works with a client of node-redis', async () => {
-  const { createClient } = await loadVersion<NodeRedis>('@redis/client', '5.8.2');
+  const { createClient } = await loadVersion<NodeRedis>('@redis/client', '6.4.0');
   const redis = await createClient({ socket: { path: await startServer() } }).connect();
   onTestFinished(() => redis.destroy());
   await useMark(new RedisMarks(redis), '1');
