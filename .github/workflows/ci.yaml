@@ -21,8 +21,8 @@ jobs:
     outputs:
       suites: ${{ steps.list.outputs.suites }}
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-node@v5
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
         with: { node-version: 26 }
       - id: list
         shell: bash
@@ -46,7 +46,7 @@ jobs:
         # It has its own job, because kind needs the runner's Docker.
         exclude: [{ suite: kubernetes }]
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - run: git config --global --add safe.directory '*'
       - uses: mamba-org/setup-micromamba@v3
         with: { init-shell: none }
@@ -54,10 +54,10 @@ jobs:
       - run: |
           micromamba create -y -q -p /opt/languages -c conda-forge "python=$(cat .python-version)" gcc=16 sysroot_linux-64=2.34
           echo /opt/languages/bin >>"$GITHUB_PATH"
-      - uses: actions/setup-go@v6
+      - uses: actions/setup-go@v7
         if: startsWith(matrix.suite, 'rocketmq')
         with: { go-version: '1.27', cache-dependency-path: test/external/*/go/go.sum }
-      - uses: actions/setup-java@v5
+      - uses: actions/setup-java@v6
         if: startsWith(matrix.suite, 'rocketmq')
         with: { distribution: temurin, java-version: 25 }
       - uses: stCarolas/setup-maven@v5
@@ -69,8 +69,8 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-node@v5
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
         with: { node-version: 26, cache: npm }
       - uses: azure/setup-helm@v5
         with: { version: v4.2.0 }
@@ -82,7 +82,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-node@v5
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
         with: { node-version: 26 }
       - run: npm audit --omit=dev

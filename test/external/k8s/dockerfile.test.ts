@@ -10,7 +10,7 @@ describe('k8s/Dockerfile', () => {
 
   test('all stages have the same supported Node, in an exact version', () => {
     const [, version = ''] = /^node:(\d+\.\d+\.\d+)-/.exec(last?.image ?? '') ?? [];
-    for (const { image } of stages) expect(image).toBe(`node:${version}-bookworm-slim`);
+    for (const { image } of stages) expect(image).toBe(`node:${version}-trixie-slim`);
     expect(nodeRefusal({ node: version })).toBeNull();
   });
 
