@@ -85,4 +85,5 @@ jobs:
       - uses: actions/checkout@v7
       - uses: actions/setup-node@v7
         with: { node-version: 26 }
-      - run: npm audit --omit=dev
+      # The libraries that the build bundles, such as AWS's SDK, are development dependencies.
+      - run: npm audit --include=dev
