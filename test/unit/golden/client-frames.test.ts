@@ -18,7 +18,7 @@ const NO_RAW = new Uint8Array(0);
 const REQUEST_ID = 0xffff_fff0;
 const ACK = { error: 32, baseOffset: 2 ** 40, logTimeMs: 1_800_000_000_000 };
 
-/** The operations that a level brought, by their numbers. Level 6 brought none. */
+/** The operations that a level brought, by their numbers. Levels 6 and 13 brought none. */
 const OPS: ReadonlyMap<number, readonly number[]> = new Map([
   [1, [2, 3, 4, 10, 11, 12, 13, 14, 15, 16, 17, 18, 33, 34, 35, 36, 37, 40, 41, 42, 43]],
   [2, [38, 44, 45, 47]],
@@ -35,6 +35,7 @@ const OPS: ReadonlyMap<number, readonly number[]> = new Map([
   [10, [101, 102, 172, 173, 175, 176, 177, 178, 186, 187, 202, 203, 204, 205, 206]],
   [11, [55, 179, 188, 225, 226, 250, 251, 252, 253]],
   [12, [207, 215, 216, 217, 240, 241, 242, 243, 244, 245]],
+  [14, [73, 74, 87, 105, 106, 166, 174, 246, 247, 248]],
 ]);
 
 const pushesOf = (isOf: (kind: number) => boolean): [string, keyof typeof PUSHES][] =>
@@ -105,13 +106,16 @@ describe('golden files', () => {
     expect(results).toEqual([[REQUEST_ID, [ACK]]]);
   });
 
-  test('pushes that feature level 5 has besides are written and read as ever', () => {
-    const kinds = pushesOf((kind) => kind === PushKind.transactionCheck);
+  test.each([
+    [5, PushKind.transactionCheck],
+    [14, PushKind.timeStepped],
+  ])('pushes that feature level %i has besides are written and read as ever', (level, added) => {
+    const kinds = pushesOf((kind) => kind === added);
     const made = kinds.map(([name, kind]): [string, Uint8Array] => [
       name,
       encodePush(kind, PUSHES[kind] as never).slice(),
     ]);
-    const pinned = golden('broker-frames-5', new Map(made));
+    const pinned = golden(`broker-frames-${level}`, new Map(made));
     const read = kinds.map(([name]) => decodeBrokerFrame(pinned.get(name) as Uint8Array, () => Op.send));
     expect(read).toEqual(kinds.map(([, kind]) => ({ kind: 'push', push: { kind, body: PUSHES[kind] } })));
   });

@@ -400,6 +400,68 @@ const LEVEL_13: readonly Command[] = [
   { type: 'timersSlice', isNear: true, units: [2 ** 41, 2 ** 40, TIME_MS], slices: [0, 1] },
   { type: 'featureLevelRaise', level: 13 },
 ];
+const LEVEL_14: readonly Command[] = [
+  {
+    type: 'delayLevelPostpone',
+    level: 2,
+    from: 5,
+    to: 9,
+    position: 2 ** 40,
+    dueMs: TIME_MS,
+    cancelled: [2 ** 39],
+    released: [2 ** 30, 1],
+    asOf: 77,
+    waitsMs: [0, 1_000, -1],
+  },
+  { type: 'transactionJoin', transaction: 2 ** 40 },
+  { type: 'transactionPass', transaction: 2 ** 40, passing: 'AB'.repeat(16), passed: ['CD'.repeat(16)] },
+  {
+    type: 'popReviveMany',
+    group: 'audit',
+    topicId: 1,
+    invisibleMs: 60_000,
+    takes: [[0, 5, 4]],
+    picks: [[1, 5, [0, 2], [3]]],
+    revivals: [[2, 3, [77, 1 - 2 ** 53]]],
+  },
+  {
+    type: 'popRelease',
+    group: 'audit',
+    topicId: 1,
+    member: 'c@1',
+    reasons: ['Error: no such account'],
+    jobs: [[2, 77, 5, 1_000, 2, 0]],
+  },
+  {
+    type: 'importRecord',
+    topicId: 1,
+    digest: 'ab'.repeat(16),
+    startedMs: TIME_MS,
+    layout: 7,
+    isFinished: true,
+    replaces: false,
+  },
+  { type: 'groupGiveUp', brokerName: 'b', isUndo: true },
+  { type: 'topicPulled', topicId: 1 },
+  { type: 'offsetStart', group: 'audit', offsets: [[1, 2, 2 ** 40, 0]] },
+  { type: 'jobsReplace', checksum: 0xdead_beef, mayRemoveQueued: 5 },
+  { type: 'jobCopiesRemove', group: 'audit', copies: [[1, 2, 2 ** 40]] },
+  { type: 'orderKeep', group: 'audit', topicId: 1, order: 'key' },
+  {
+    type: 'scheduleAdoptWithRuns',
+    ...SCHEDULE,
+    isPaused: true,
+    lastDueMs: TIME_MS,
+    nextDueMs: TIME_MS + 9,
+    waitingRuns: 2,
+    recentRuns: [{ dueMs: TIME_MS + 1, number: 3 }],
+  },
+  { type: 'scheduleSetBy', ...SCHEDULE, nextDueMs: TIME_MS, topicVersion: 4 },
+  { type: 'keyMoveSettle', topicId: 1, index: 77, asOf: 79 },
+  { type: 'keyMoveArm', topicId: 1, version: 4 },
+  { type: 'keyMoveHold', topicId: 1 },
+  { type: 'featureLevelRaise', level: 14 },
+];
 const SAMPLES: ReadonlyMap<number, readonly Command[]> = new Map([
   [1, LEVEL_1],
   [2, LEVEL_2],
@@ -412,6 +474,7 @@ const SAMPLES: ReadonlyMap<number, readonly Command[]> = new Map([
   [11, LEVEL_11],
   [12, LEVEL_12],
   [13, LEVEL_13],
+  [14, LEVEL_14],
 ]);
 
 describe('golden files', () => {
@@ -424,6 +487,12 @@ describe('golden files', () => {
     expect([...pinned.values()].map((body) => decodeCommand(body))).toEqual(samples);
     const before = PINNED_LEVELS.findLast((one) => one < level) ?? 0;
     expect(samples.filter((command) => levelOf(command) > level || levelOf(command) <= before)).toEqual([]);
+  });
+
+  test('the range of skipped jobs is written and read as ever', () => {
+    const command: Command = { type: 'popAckRanges', group: 'audit', topicId: 1, ranges: [[2, 77, 5, 4, true]] };
+    const pinned = golden('skipped-range-14', new Map([[command.type, encodeCommand(command)]]));
+    expect(decodeCommand(pinned.get(command.type) as Uint8Array)).toEqual(command);
   });
 
   test('a released level gets no further command', async () => {

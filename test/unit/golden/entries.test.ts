@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { scopedKeyHash } from '../../../src/broker/dedup/state/indexed-keys.ts';
 import { batchesOf, ResultBatch, resultKey } from '../../../src/broker/jobs/kept-results/result-batch.ts';
 import { listHash } from '../../../src/broker/jobs/kept-results/state.ts';
-import { isMovedJob, markAsMoved } from '../../../src/broker/moves/state/moved-batch.ts';
+import { hasMoveMark, isMovedJob, markAsMoved } from '../../../src/broker/moves/state/moved-batch.ts';
 import { errorCodeOf } from '../../../src/protocol/errors.ts';
 import { LARGE_RESULTS_TOPIC, RESULTS_TOPIC } from '../../../src/protocol/names.ts';
 import { Property } from '../../../src/protocol/properties.ts';
@@ -36,6 +36,17 @@ describe('golden files', () => {
     expect(isMovedJob(pinned.get('bytes') as Uint8Array)).toBe(true);
   });
 
+  test('the marks of a job with a delay level are written and recognised as ever', () => {
+    const marks = ['level', 'successor'] as const;
+    const made = marks.map((mark) => {
+      const job = makeBatch({ producerId: 7, sequence: 4 });
+      markAsMoved(job, TIME_MS, mark);
+      return [mark, job] as const;
+    });
+    const jobs = [...golden('moved-job-14', new Map(made)).values()];
+    expect(jobs.map((job) => marks.filter((mark) => hasMoveMark(job, mark)))).toEqual([['level'], ['successor']]);
+  });
+
   test('the no-op that keeps the offsets is written and read as ever', () => {
     const made = new Map([
       ['plain', encodeNoop(false)],
@@ -48,6 +59,10 @@ describe('golden files', () => {
   test('the errors and properties of level 12 keep their numbers and names', () => {
     expect([27, 99].map(errorCodeOf)).toEqual(['ROUTE_CHANGED', 'JOB_FAILED']);
     expect([Property.stateOnly, Property.charset]).toEqual(['__RMQ.TRANSIENT.STATE_ONLY', '__RMQ.TRANSIENT.CHARSET']);
+  });
+
+  test('the properties of level 14 keep their names', () => {
+    expect([Property.ownQueue, Property.dedupJob]).toEqual(['__RMQ.TRANSIENT.OWN_QUEUE', '__RMQ.TRANSIENT.DEDUP_JOB']);
   });
 
   test('the key index has deduplication keys and lists of results under the same hashes as ever', () => {

@@ -7,6 +7,7 @@ import { decodeReason } from '../../../src/broker/references/state/stored-reason
 import { UnitBatch } from '../../../src/log/indexes/consume-queue-types.ts';
 import { ConsumeQueues } from '../../../src/log/indexes/consume-queues.ts';
 import { IndexFiles } from '../../../src/log/indexes/index-files.ts';
+import { decodeHardState, encodeHardState } from '../../../src/log/metadata/hard-state.ts';
 import { createMeta, loadMeta, type MetaIdentity, replaceMeta } from '../../../src/log/metadata/meta.ts';
 import {
   decodeSnapshotHeader,
@@ -98,6 +99,26 @@ describe('golden files', () => {
     await replaceMeta(disk, directory, { ...meta, formatVersion: 12, segmentBytes: SEGMENT_BYTES });
     golden('meta-12', only(new Uint8Array(readFileSync(join(directory, 'meta.json')))));
     expect(await loadMeta(disk, directory, identity)).toMatchObject({ formatVersion: 12, segmentBytes: SEGMENT_BYTES });
+  });
+
+  test("meta.json with a member's other site is written and read as ever", async () => {
+    const { disk, directory } = tempDisk();
+    const identity: MetaIdentity = { clusterId: 'x', brokerName: 'a', replicaId: 2 };
+    const meta = await createMeta(disk, directory, identity, 'two');
+    await replaceMeta(disk, directory, { ...meta, formatVersion: 14, otherSite: 'y' });
+    golden('meta-14', only(new Uint8Array(readFileSync(join(directory, 'meta.json')))));
+    expect(await loadMeta(disk, directory, identity)).toMatchObject({ formatVersion: 14, otherSite: 'y' });
+  });
+
+  test('the hard state with the id of its file is written and read as ever', () => {
+    const vote = { term: 7, votedFor: 3, voteFloor: 99, voteFloorTerm: 6, durableEndPosition: 2 ** 40 };
+    const state = { ...vote, recordsWrites: true, fileId: 0xdead_beef, opaque: new Uint8Array() };
+    const slot = new Uint8Array(4096);
+    encodeHardState(state, 42, slot);
+
+    const read = new Uint8Array(4096);
+    read.set(golden('hard-state-14', only(slot.slice(0, 512))).get('bytes') as Uint8Array);
+    expect(decodeHardState(read)).toEqual({ sequence: 42, opaqueIsWhole: true, state });
   });
 
   test('an entry of rows is written and read as ever', () => {

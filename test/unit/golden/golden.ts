@@ -8,7 +8,7 @@ const MAX_LINE_HEX = 128;
  * Levels whose formats are released: somebody's disk and wire hold them, so their files never change. A level joins
  * this list when its build is pinned (README.md). Level 5 was pinned with what 3 and 4 had brought.
  */
-export const PINNED_LEVELS: readonly number[] = [1, 2, 5, 6, 7, 8, 9, 10, 11, 12, 13];
+export const PINNED_LEVELS: readonly number[] = [1, 2, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14];
 
 /**
  * A golden file pins what a format's bytes are: blocks of a name and its bytes in hex. Fails unless what today's code

@@ -87,6 +87,19 @@ describe('golden files', () => {
     expect(heard).toEqual(kinds.map((kind) => [kind, noteOf(kind)]));
   });
 
+  test('the note to a given-up broker group is written and read as ever', () => {
+    const { ports, sent } = fakePorts();
+    const notes = new LeaderNotes(ports);
+    const note = { peer: 'b', topic: '', group: '', ids: [] };
+    notes.send('givenUp', note);
+    const pinned = golden('leader-notes-14', named(['givenUp'], sent));
+
+    const heard: unknown[] = [];
+    notes.listen('givenUp', (read) => heard.push(read));
+    notes.receive(LEADER, bodyOf(pinned.get('givenUp') as Uint8Array));
+    expect(heard).toEqual([note]);
+  });
+
   test('the filter of keys that have not passed a seal is written and read as ever', () => {
     const hashes = [1, 0x8000_0001];
     const made = Buffer.from(idsOfFilter(filterOf(hashes)).join(''), 'hex');

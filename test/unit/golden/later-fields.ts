@@ -2,6 +2,7 @@ import { Op, type Requests, type Responses } from '../../../src/protocol/operati
 import { REQUESTS, RESPONSES } from '../protocol/samples.ts';
 import { LEVEL_12_FIELDS } from './later-fields-12.ts';
 import { LEVEL_13_FIELDS } from './later-fields-13.ts';
+import { LEVEL_14_FIELDS } from './later-fields-14.ts';
 
 /**
  * Bodies with every field that came after the first version of their operation, by the feature level whose releases say
@@ -177,4 +178,5 @@ export const LATER_FIELDS: ReadonlyMap<number, LaterFields> = new Map<number, La
   ],
   [12, LEVEL_12_FIELDS],
   [13, LEVEL_13_FIELDS],
+  [14, LEVEL_14_FIELDS],
 ]);

@@ -54,7 +54,7 @@ export class Level10Entries extends Level9Entries {
       takes: [],
       picks: [[0, from, [0, 2], []]],
     });
-    const checkpoint = this.replica.positions.length;
+    const checkpoint = this.lastToken();
     this.command({
       type: 'popFail',
       receipt: [GROUP, TOPIC_ID, 0, checkpoint, from],

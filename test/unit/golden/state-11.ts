@@ -35,7 +35,7 @@ export class Level11Entries extends Level10Entries {
   #pop(): void {
     const from = this.machine.topics.queue(TOPIC_ID, 0)?.minOffset as number;
     this.command({ type: 'popTake', ...PLACE, from, count: 3, invisibleMs: 60_000 });
-    const checkpoint = this.replica.positions.length;
+    const checkpoint = this.lastToken();
     this.command({
       type: 'popNotes',
       group: GROUP,

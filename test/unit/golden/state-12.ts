@@ -62,7 +62,7 @@ export class Level12Entries extends Level11Entries {
     const place = { group: GROUP, topicId, queueId: 0 };
     for (let job = 0; job < 4; job++) this.batch({}, EntryType.batch, topicId);
     this.command({ type: 'popTake', ...place, from: 0, count: 4, invisibleMs: 60_000 });
-    const checkpoint = this.replica.positions.length;
+    const checkpoint = this.lastToken();
 
     const notes = [
       [0, checkpoint, 1, 'CD'.repeat(16), '2'],

@@ -72,7 +72,7 @@ export class Level5Entries {
       retries: true,
       filterHash: 77,
     });
-    const epoch = this.replica.positions.length;
+    const epoch = this.lastToken();
     for (const dead of [false, true]) this.command({ type: 'retryTopicMake', group, dead });
     const [again, dead] = ['%RETRY%', '%DLQ%'].map((prefix) => this.machine.topics.named(`${prefix}${group}`)?.id) as [
       number,
@@ -97,7 +97,7 @@ export class Level5Entries {
     const place = { group: 'audit-pop', topicId: TOPIC_ID, queueId: 2 };
     const from = this.machine.pop.cursor(place.group, TOPIC_ID, place.queueId, 0);
     this.command({ type: 'popTake', ...place, from, count: 3, invisibleMs: 60_000 });
-    const checkpoint = this.replica.positions.length;
+    const checkpoint = this.lastToken();
     this.command({ type: 'popAck', receipts: [[place.group, TOPIC_ID, place.queueId, checkpoint, from + 1]] });
     this.command({
       type: 'popChange',
@@ -116,6 +116,11 @@ export class Level5Entries {
     const from = this.machine.topics.queue(TOPIC_ID, 1)?.minOffset as number;
     const row = this.row(copy, { queueId: 1, messageIndex: WHOLE_BATCH });
     this.command({ type: 'keep', topicId: TOPIC_ID, queueId: 1, from, logTimesMs: [storedMs] }, [row]);
+  }
+
+  /** The token of the last entry. From level 14 on, it differs from the index. */
+  protected lastToken(): number {
+    return this.machine.tokens.of(this.replica.positions.length);
   }
 
   protected row(position: number, more: Partial<DeliveryReference>): DeliveryReference {

@@ -32,10 +32,11 @@ export class Level7Entries extends Level5Entries {
 
   /** A member makes a dead letter with a reason, sends back a series, and then hangs. */
   #failAndHang(): void {
-    const { groups, topics, timers } = this.machine;
+    const { groups, topics, timers, tokens } = this.machine;
     const who = { group: 'returns', member: 'm1' };
     const joinIndex = groups.named(who.group)?.members.get(who.member)?.joinIndex as number;
-    const owner = { ...who, topicId: TOPIC_ID, queueId: 0, epoch: joinIndex };
+    const epoch = tokens.of(joinIndex);
+    const owner = { ...who, topicId: TOPIC_ID, queueId: 0, epoch };
     const [again, dead] = ['%RETRY%', '%DLQ%'].map((prefix) => topics.named(`${prefix}${who.group}`)?.id) as [
       number,
       number,
@@ -56,7 +57,7 @@ export class Level7Entries extends Level5Entries {
     });
     this.command({ type: 'sendBackSeries', ...owner, messages: [[offset + 1, 0, 30_000]] }, [series]);
     expect(timers.wheel.joinedRetries).toBe(1);
-    this.command({ type: 'offsetCommit', commits: [[who.group, who.member, [[TOPIC_ID, 0, offset, joinIndex]]]] });
+    this.command({ type: 'offsetCommit', commits: [[who.group, who.member, [[TOPIC_ID, 0, offset, epoch]]]] });
     this.command({ type: 'groupSilence', ...who, joinIndex });
   }
 }

@@ -16,6 +16,7 @@ import { Level10Entries } from './state-10.ts';
 import { Level11Entries } from './state-11.ts';
 import { Level12Entries } from './state-12.ts';
 import { Level13Entries } from './state-13.ts';
+import { Level14Entries } from './state-14.ts';
 
 const SEGMENT_BYTES = 16_384;
 
@@ -67,7 +68,8 @@ function built(level: number, queues: MemoryQueues): BrokerStateMachine {
   command({ type: 'offsetCommit', commits: [['audit', '', [[1, 0, 5, 0]]]] });
   command({ type: 'cut', position: SEGMENT_BYTES });
   command({ type: 'setSetting', name: 'retentionBytes', value: 2 ** 33 });
-  if (level >= 13) new Level13Entries(machine, replica).addAll();
+  if (level >= 14) new Level14Entries(machine, replica).addAll();
+  else if (level >= 13) new Level13Entries(machine, replica).addAll();
   else if (level >= 12) new Level12Entries(machine, replica).addAll();
   else if (level >= 11) new Level11Entries(machine, replica).addAll();
   else if (level >= 10) new Level10Entries(machine, replica).addAll();
