@@ -16,15 +16,10 @@ import { Project, TIMEOUT_MS } from './projects.ts';
 import { brokenUses } from './releases/public-types.ts';
 import { ROOT } from './ten-lines.ts';
 
-/** The last release, 0.7.0. */
-const RELEASE = 'level-13';
-/** Changes of types that are intended. The changelog lists them, except the simulator's disk for FileOffsetStore. */
-const CHANGED = [
-  'new FileOffsetStore',
-  'write SqliteDatabase',
-  'read ClientCredentials.secret',
-  'read ClientCredentials.ifOffered',
-];
+/** The last release, 0.8.0. */
+const RELEASE = 'level-14';
+/** Changes of types that are intended. The changelog lists them. */
+const CHANGED: readonly string[] = [];
 /** Examples that print measurements or dates. */
 const VARYING = /answering-sooner|from-bullmq|log-collection|peak-shaving|recurring|scaling-out|webhooks/;
 const EXAMPLES_AT_ONCE = 4;
