@@ -28,8 +28,10 @@ export const FIRST_RELEASE = releaseOf(6);
 export const FOURTH_RELEASE = releaseOf(9);
 /** 0.6.0 */
 export const SEVENTH_RELEASE = releaseOf(12);
-/** 0.7.0, the only one whose programs work with today's. */
+/** 0.7.0 */
 export const EIGHTH_RELEASE = releaseOf(13);
+/** 0.8.0, the only one whose programs must work with today's. */
+export const NINTH_RELEASE = releaseOf(14);
 
 /** An unpacked build of an earlier commit (see README.md). */
 export interface PinnedBuild {

@@ -8,7 +8,7 @@ import { cli } from '../../unit/cli/run.ts';
 import { decodeMessages, TestClient } from '../../unit/gateway/rocketmq/remoting/test-client.ts';
 import { OneBroker } from '../../unit/server/one-broker.ts';
 import { until } from '../e2e/test-cluster.ts';
-import { clientOf, EIGHTH_RELEASE, unpackBuild } from './builds.ts';
+import { clientOf, NINTH_RELEASE, unpackBuild } from './builds.ts';
 
 let broker: OneBroker;
 let today: LedgerClient;
@@ -30,8 +30,8 @@ afterAll(async () => {
   await broker[Symbol.asyncDispose]();
 });
 
-test('the client of 0.7.0 pulls, consumes and pops across gaps', async () => {
-  const Client = clientOf(unpackBuild(EIGHTH_RELEASE, broker.directory));
+test('the client of 0.8.0 pulls, consumes and pops across gaps', async () => {
+  const Client = clientOf(unpackBuild(NINTH_RELEASE, broker.directory));
   await using client = new Client({ endpoints: broker.endpoint });
   expect(await pullAll(client)).toEqual(OLD_JOBS);
 

@@ -10,6 +10,7 @@ import {
   clientOf,
   EIGHTH_RELEASE,
   FOURTH_RELEASE,
+  NINTH_RELEASE,
   RELEASES,
   shiftedClock,
   TODAYS_PROGRAM,
@@ -78,14 +79,16 @@ test('after a crash just behind the raise, older releases refuse the directory a
   await expectAllSent(group, sent);
 });
 
-test('after a crash at its level, 0.7.0 continues with the rings and a flow of this release', async () => {
+test('after a crash at its level, 0.8.0 continues with the rings and a flow of this release', async () => {
   await using group = await UpgradeGroup.make({ env: { LEDGERMQ_FEATURE_LEVEL_AUTO_RAISE: 'off' } });
   await group.start(TODAYS_PROGRAM);
+  await group.json('cluster', 'upgrade', '--level', String(NINTH_RELEASE.level));
+  await group.untilLevel(NINTH_RELEASE.level);
   await using before = new LedgerClient({ endpoints: group.endpoints, logger: false });
   const ids = await keepLevel11(before);
   const sent = await crashWithDeferredWrites(group, before, TODAYS_PROGRAM, (counts) => Math.max(...counts) > 0);
 
-  const build = unpackBuild(EIGHTH_RELEASE, group.dir);
+  const build = unpackBuild(NINTH_RELEASE, group.dir);
   await group.start(build.program);
   await expectAllSent(group, sent);
   await using client = new (clientOf(build))({ endpoints: group.endpoints });

@@ -3,13 +3,13 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { type ClientOptions, LedgerClient } from '../../../src/index.ts';
 import { OneBroker } from '../../unit/server/one-broker.ts';
-import { buildsForTests, clientOf, EIGHTH_RELEASE, FOURTH_RELEASE, SEVENTH_RELEASE } from './builds.ts';
+import { buildsForTests, clientOf, FOURTH_RELEASE, NINTH_RELEASE, SEVENTH_RELEASE } from './builds.ts';
 import { OneReplica } from './one-replica.ts';
 
 const TOPIC = 'orders';
 const RIGHT = { user: 'admin', password: 'top secret' };
 
-const [last, seventh, fourth] = buildsForTests(EIGHTH_RELEASE, SEVENTH_RELEASE, FOURTH_RELEASE);
+const [last, seventh, fourth] = buildsForTests(NINTH_RELEASE, SEVENTH_RELEASE, FOURTH_RELEASE);
 
 function passwordFileIn(directory: string): string {
   const path = join(directory, 'password');
@@ -33,13 +33,13 @@ async function expectLogins(Client: typeof LedgerClient, endpoints: string): Pro
   );
 }
 
-test("today's client logs in at a broker of 0.7.0", async () => {
+test("today's client logs in at a broker of 0.8.0", async () => {
   await using replica = await OneReplica.make(['--client-access', 'enforce']);
   await replica.start(last.program, { LEDGERMQ_ADMIN_PASSWORD_FILE: passwordFileIn(replica.dir) });
   await expectLogins(LedgerClient, replica.endpoint);
 });
 
-test("the client of 0.7.0 logs in at today's broker", async () => {
+test("the client of 0.8.0 logs in at today's broker", async () => {
   await using broker = await OneBroker.start((directory) => ({
     clientAccess: 'enforce',
     adminPasswordFile: passwordFileIn(directory),

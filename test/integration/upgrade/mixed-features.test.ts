@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
 import { LedgerClient, type PoppedMessage } from '../../../src/index.ts';
 import { until } from '../e2e/test-cluster.ts';
-import { clientOf, EIGHTH_RELEASE, TODAYS_PROGRAM, unpackBuild } from './builds.ts';
+import { clientOf, NINTH_RELEASE, TODAYS_PROGRAM, unpackBuild } from './builds.ts';
 import { checkLevel11, finishLevel11, keepLevel11 } from './data-level-11.ts';
 import { UpgradeGroup } from './upgrade-group.ts';
 
@@ -99,11 +99,11 @@ async function useFairness(client: LedgerClient, topic: string): Promise<void> {
   await worker.close();
 }
 
-test('replicas and clients of 0.7.0 and of this release share all features, and come to the same state', async () => {
+test('replicas and clients of 0.8.0 and of this release share all features, and come to the same state', async () => {
   await using group = await UpgradeGroup.make();
-  const build = unpackBuild(EIGHTH_RELEASE, group.dir);
+  const build = unpackBuild(NINTH_RELEASE, group.dir);
   await group.start(build.program);
-  await group.untilLevel(EIGHTH_RELEASE.level);
+  await group.untilLevel(NINTH_RELEASE.level);
   await using today = new LedgerClient({ endpoints: group.endpoints, logger: false });
   await using older = new (clientOf(build))({ endpoints: group.endpoints, logger: false });
 
@@ -128,5 +128,5 @@ test('replicas and clients of 0.7.0 and of this release share all features, and 
 
   for (const replicaId of [1, 2]) await group.replace(replicaId, TODAYS_PROGRAM);
   await group.untilLevel(NEWEST_FEATURE_LEVEL);
-  await useAll('raised');
+  await useAll('upgraded');
 });

@@ -2,7 +2,15 @@ import { describe, expect, test } from 'vitest';
 import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
 import { LedgerClient } from '../../../src/index.ts';
 import { until } from '../e2e/test-cluster.ts';
-import { buildsForTests, clientOf, EIGHTH_RELEASE, FOURTH_RELEASE, raiseWith, TODAYS_PROGRAM } from './builds.ts';
+import {
+  buildsForTests,
+  clientOf,
+  EIGHTH_RELEASE,
+  FOURTH_RELEASE,
+  NINTH_RELEASE,
+  raiseWith,
+  TODAYS_PROGRAM,
+} from './builds.ts';
 import { JobLoad } from './job-load.ts';
 import { Load } from './load.ts';
 import { UpgradeGroup } from './upgrade-group.ts';
@@ -11,8 +19,9 @@ const QUEUES = 4;
 const IDS = [1, 2, 3] as const;
 const HELD = { env: { LEDGERMQ_FEATURE_LEVEL_AUTO_RAISE: 'off' } };
 
-const [last, old] = buildsForTests(EIGHTH_RELEASE, FOURTH_RELEASE);
+const [last, eighth, old] = buildsForTests(NINTH_RELEASE, EIGHTH_RELEASE, FOURTH_RELEASE);
 const LastClient = clientOf(last);
+const EighthClient = clientOf(eighth);
 
 /** Runs `work` under a load of streams and jobs from these clients. Then it checks the load, and the replicas. */
 async function withLoad(
@@ -56,13 +65,53 @@ async function administer(group: UpgradeGroup, topic: string): Promise<void> {
   expect(await client.admin().topics([topic])).toEqual([]);
 }
 
+describe('from 0.8.0, under load', () => {
+  test('up, back and up, with leaders of both releases', async () => {
+    await using group = await UpgradeGroup.make(HELD);
+    await group.start(last.program);
+    raiseWith(last, group.endpoints, NINTH_RELEASE.level);
+
+    await withLoad(group, [LastClient, LedgerClient], async (load) => {
+      for (const replicaId of IDS) {
+        await administer(group, `made-before-${replicaId}`);
+        await replaceInTurn(group, [replicaId], TODAYS_PROGRAM, load);
+      }
+      await group.lead(2);
+      await administer(group, 'made-after-the-upgrade');
+
+      await replaceInTurn(group, [3, 1], last.program, load);
+      await group.lead(1);
+      await administer(group, 'made-on-the-way-back');
+      await group.lead(2);
+      await replaceInTurn(group, [2], last.program, load);
+      expect(await group.levels()).toEqual(IDS.map(() => NINTH_RELEASE.level));
+
+      await replaceInTurn(group, IDS, TODAYS_PROGRAM, load);
+    });
+  });
+
+  test('a level that was held at 13 rises to 14 under a new leader, and the way back stays open', async () => {
+    await using group = await UpgradeGroup.make(HELD);
+    await group.start(last.program);
+    await group.untilLevel(NINTH_RELEASE.level - 1);
+
+    await withLoad(group, [LastClient], async (load) => {
+      await replaceInTurn(group, IDS, TODAYS_PROGRAM, load);
+      await group.json('cluster', 'upgrade', '--level', String(NINTH_RELEASE.level));
+      await group.untilLevel(NINTH_RELEASE.level);
+      await replaceInTurn(group, IDS, last.program, load);
+      expect(await group.levels()).toEqual(IDS.map(() => NINTH_RELEASE.level));
+    });
+  });
+});
+
 describe('from 0.7.0, under load', () => {
   test('up, back and up; then a raise, and 0.7.0 is kept out', async () => {
     await using group = await UpgradeGroup.make(HELD);
-    await group.start(last.program);
-    raiseWith(last, group.endpoints, EIGHTH_RELEASE.level);
+    await group.start(eighth.program);
+    raiseWith(eighth, group.endpoints, EIGHTH_RELEASE.level);
 
-    await withLoad(group, [LastClient, LedgerClient], async (load) => {
+    await withLoad(group, [EighthClient, LedgerClient], async (load) => {
       for (const replicaId of IDS) {
         await administer(group, `made-before-${replicaId}`);
         await replaceInTurn(group, [replicaId], TODAYS_PROGRAM, load);
@@ -72,7 +121,7 @@ describe('from 0.7.0, under load', () => {
       expect(await group.levels()).toEqual(IDS.map(() => EIGHTH_RELEASE.level));
 
       // The old release can read everything until the feature level is raised, so a downgrade must work.
-      await replaceInTurn(group, [3, 1], last.program, load);
+      await replaceInTurn(group, [3, 1], eighth.program, load);
       await group.lead(1);
       await group.lead(2);
       expect(await group.cli('cluster', 'upgrade')).toMatchObject({
@@ -90,7 +139,7 @@ describe('from 0.7.0, under load', () => {
       await group.untilLevel(NEWEST_FEATURE_LEVEL);
       await administer(group, 'made-after-the-raise');
 
-      await group.restart(2, last.program);
+      await group.restart(2, eighth.program);
       await until('0.7.0 has ended', () => !group.replica(2).running);
       expect(group.replica(2).lastWords).toContain(`has format ${NEWEST_FEATURE_LEVEL}`);
       await group.replace(2, TODAYS_PROGRAM);
@@ -99,16 +148,16 @@ describe('from 0.7.0, under load', () => {
 
   test('a level that was held lower rises to 13 with the first new leader, and the way back stays open', async () => {
     await using group = await UpgradeGroup.make(HELD);
-    await group.start(last.program);
-    raiseWith(last, group.endpoints, 9);
+    await group.start(eighth.program);
+    raiseWith(eighth, group.endpoints, 9);
     await group.untilLevel(9);
 
-    await withLoad(group, [LastClient], async (load) => {
+    await withLoad(group, [EighthClient], async (load) => {
       await replaceInTurn(group, [1], TODAYS_PROGRAM, load);
       await group.lead(1);
       await group.untilLevel(EIGHTH_RELEASE.level);
       await replaceInTurn(group, [2, 3], TODAYS_PROGRAM, load);
-      await replaceInTurn(group, IDS, last.program, load);
+      await replaceInTurn(group, IDS, eighth.program, load);
       expect(await group.levels()).toEqual(IDS.map(() => EIGHTH_RELEASE.level));
     });
   });
@@ -120,7 +169,7 @@ describe('from 0.3.0, under load', () => {
     await group.start(old.program);
     await group.untilLevel(FOURTH_RELEASE.level);
 
-    await withLoad(group, [LastClient], async (load) => {
+    await withLoad(group, [EighthClient], async (load) => {
       await group.restart(1, TODAYS_PROGRAM);
       await until('the new replica runs', async () => (await group.replica(1).status()) !== null, 60_000);
       await load.progress();
@@ -141,7 +190,7 @@ describe('from 0.3.0, under load', () => {
     await group.start(old.program);
     await group.untilLevel(FOURTH_RELEASE.level);
 
-    await withLoad(group, [LastClient], async (load) => {
+    await withLoad(group, [EighthClient], async (load) => {
       await group.kill();
       for (const replicaId of [1, 2]) await group.restart(replicaId, TODAYS_PROGRAM);
       await group.untilLevel(EIGHTH_RELEASE.level, [1, 2]);

@@ -7,7 +7,7 @@ import { httpGet } from '../../../src/cli/local/local-ports.ts';
 import { type ClientOptions, LedgerClient } from '../../../src/index.ts';
 import { authority } from '../../tools/support/certificates.ts';
 import { until } from '../e2e/test-cluster.ts';
-import { clientOf, EIGHTH_RELEASE, TODAYS_PROGRAM, unpackBuild } from './builds.ts';
+import { clientOf, NINTH_RELEASE, TODAYS_PROGRAM, unpackBuild } from './builds.ts';
 import { Load } from './load.ts';
 import { UpgradeGroup } from './upgrade-group.ts';
 
@@ -19,10 +19,10 @@ const ADMIN_PASSWORD = 'battery staple';
 /**
  * Follows docs/operations/security.md ("Secure a running cluster"). The settings of the step before are the way back.
  */
-test('a cluster of 0.7.0 is upgraded, secured and opened again under load', async () => {
+test('a cluster of 0.8.0 is upgraded, secured and opened again under load', async () => {
   const dir = mkdtempSync(join(tmpdir(), 'ledgermq-securing-'));
   onTestFinished(() => rmSync(dir, { recursive: true, force: true, maxRetries: 5 }));
-  const pinned = unpackBuild(EIGHTH_RELEASE, dir);
+  const pinned = unpackBuild(NINTH_RELEASE, dir);
   const PinnedClient = clientOf(pinned);
   const issuer = authority();
   const { cert, key } = issuer.issue({ names: ['127.0.0.1'] });

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { LedgerClient } from '../../../src/index.ts';
 import { MIB, until } from '../e2e/test-cluster.ts';
-import { EIGHTH_RELEASE, TODAYS_PROGRAM, unpackBuild } from './builds.ts';
+import { NINTH_RELEASE, TODAYS_PROGRAM, unpackBuild } from './builds.ts';
 import { UpgradeGroup } from './upgrade-group.ts';
 
 const BODY_BYTES = 512 * 1024;
@@ -11,9 +11,9 @@ const WRITTEN_BYTES = 80 * MIB;
 test('a replica behind the log’s start gets its state and log from a leader of the other release, both ways', async () => {
   const flags = { 'retention-bytes': '32MiB', 'snapshot-interval-bytes': '16MiB' };
   await using group = await UpgradeGroup.make({ flags });
-  const pinned = unpackBuild(EIGHTH_RELEASE, group.dir).program;
+  const pinned = unpackBuild(NINTH_RELEASE, group.dir).program;
   await group.start(pinned);
-  await group.untilLevel(EIGHTH_RELEASE.level);
+  await group.untilLevel(NINTH_RELEASE.level);
   await using client = new LedgerClient({ endpoints: group.endpoints });
   await client.admin().createTopic('orders', { queues: 2 });
   // Without compression, the log grows by the size of the bodies.
