@@ -3,7 +3,8 @@
  * `npm ci --prefix test/external/stores/orms`.
  */
 import { execFile, execFileSync } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import { mkdtempDisposableSync, readFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
@@ -28,6 +29,9 @@ interface Library {
 }
 
 const FOLDER = join(import.meta.dirname, 'orms');
+const LIBRARIES_FILE = join(FOLDER, 'libraries.mjs');
+const LIBRARIES_URL = pathToFileURL(LIBRARIES_FILE).href;
+const GUIDE = readFileSync(join(import.meta.dirname, '../../../docs/guide/transactions.md'), 'utf8');
 /** What SQL or a library could take for a quote, a placeholder or a comment. */
 const AWKWARD = `'); -- ? $1 :name \\ " ü 🙂`;
 
@@ -40,7 +44,7 @@ let marks: PostgresMarks<pg.PoolClient>;
 let topics = 0;
 
 beforeAll(async () => {
-  // Prisma would report its version to its makers, and download the engine for migrations, which `generate` does not
+  // Prisma 7 would report its version to its makers, and download the engine for migrations, which `generate` does not
   // run.
   const env = { ...process.env, CHECKPOINT_DISABLE: '1', PRISMA_SCHEMA_ENGINE_BINARY: process.execPath };
   execFileSync(process.execPath, [join(FOLDER, 'node_modules/prisma/build/index.js'), 'generate'], {
@@ -85,31 +89,57 @@ async function expectInBoth(topic: string, expected: readonly number[]): Promise
   expect({ saved: await totals(topic), delivered }).toEqual({ saved: expected, delivered: expected });
 }
 
-test("drizzle-kit push drops an unknown table of the default schema, but not the guide's", async () => {
-  await pool.query('CREATE DATABASE pushed');
-  const pushed = new pg.Pool({ host: postgres.host, user: 'postgres', database: 'pushed' });
-  onTestFinished(() => pushed.end());
-  // Otherwise drizzle-kit asks whether the unknown table is to be renamed.
-  await pushed.query('CREATE TABLE orders (id text PRIMARY KEY)');
-  const guide = readFileSync(join(import.meta.dirname, '../../../docs/guide/transactions.md'), 'utf8');
-  const tables = [...guide.matchAll(/new Postgres\w+\(pool(?:, \{ table: '(.*?)' \})?\)/g)].map(
-    ([, table]) => table ?? 'ledgermq_outcomes',
-  );
-  for (const table of [...tables, 'unknown']) await new PostgresOutcomes(pushed, { table }).createTable();
+async function pushWithDrizzle(database: string): Promise<void> {
   const env = { ...process.env, PGHOST: postgres.host, PGUSER: 'postgres' };
-  const flags = ['--force', '--dialect=postgresql', '--schema=drizzle-schema.mjs', '--url=postgresql:///pushed'];
+  const flags = ['--force', '--dialect=postgresql', '--schema=drizzle-schema.mjs', `--url=postgresql:///${database}`];
   await promisify(execFile)(process.execPath, [join(FOLDER, 'node_modules/drizzle-kit/bin.cjs'), 'push', ...flags], {
     cwd: FOLDER,
     env,
   });
-  const { rows } = await pushed.query('SELECT relid::regclass::text AS name FROM pg_stat_user_tables');
-  expect(new Set(rows.map(({ name }) => name))).toEqual(new Set(['orders', ...tables]));
-}, 120_000);
+}
 
-describe.each(['Drizzle', 'Knex', 'Kysely', 'TypeORM', 'Prisma'])('%s', (name) => {
+async function updateWithPrisma(database: string): Promise<void> {
+  const { updateWithPrisma8 } = await import(LIBRARIES_URL);
+  using migrations = mkdtempDisposableSync(join(tmpdir(), 'ledgermq-prisma-'));
+  await updateWithPrisma8(`postgresql://postgres@/${database}?host=${postgres.host}`, migrations.path);
+}
+
+test.each([
+  { tool: 'drizzle-kit push', database: 'pushed', migrate: pushWithDrizzle },
+  { tool: 'prisma db update', database: 'updated', migrate: updateWithPrisma },
+])(
+  "$tool drops an unknown table of the default schema, but not the guide's",
+  { timeout: 120_000 },
+  async ({ database, migrate }) => {
+    await pool.query(`CREATE DATABASE ${database}`);
+    const migrated = new pg.Pool({ host: postgres.host, user: 'postgres', database });
+    onTestFinished(() => migrated.end());
+    // Otherwise drizzle-kit asks whether the unknown table is to be renamed.
+    await migrated.query('CREATE TABLE orders (id text PRIMARY KEY)');
+    const tables = [...GUIDE.matchAll(/new Postgres\w+\(pool(?:, \{ table: '(.*?)' \})?\)/g)].map(
+      ([, table]) => table ?? 'ledgermq_outcomes',
+    );
+    for (const table of [...tables, 'unknown']) await new PostgresOutcomes(migrated, { table }).createTable();
+
+    await migrate(database);
+
+    // Prisma keeps its own records in a schema of that name.
+    const { rows } = await migrated.query(
+      "SELECT relid::regclass::text AS name FROM pg_stat_user_tables WHERE schemaname <> 'prisma'",
+    );
+    expect(new Set(rows.map(({ name }) => name))).toEqual(new Set(['orders', ...tables]));
+  },
+);
+
+test("the guide's function for Prisma 8 is the one that is tested", () => {
+  const [recipe] = /^function run\(.*?^\}$/ms.exec(GUIDE) ?? ['the guide has no such function'];
+  expect(readFileSync(LIBRARIES_FILE, 'utf8')).toContain(recipe);
+});
+
+describe.each(['Drizzle', 'Knex', 'Kysely', 'TypeORM', 'Prisma 7', 'Prisma 8'])('%s', (name) => {
   let library: Library;
   beforeAll(async () => {
-    const { LIBRARIES } = await import(pathToFileURL(join(FOLDER, 'libraries.mjs')).href);
+    const { LIBRARIES } = await import(LIBRARIES_URL);
     library = await LIBRARIES[name]({ host: postgres.host, user: 'postgres' });
   });
   afterAll(() => library.close());
@@ -139,7 +169,8 @@ describe.each(['Drizzle', 'Knex', 'Kysely', 'TypeORM', 'Prisma'])('%s', (name) =
   });
 
   test('runs a statement that notes the uncommitted messages ahead of its own', async () => {
-    const [committed, open, own] = [`${name}-committed`, `${name}-open`, `${name}-own`];
+    const id = name.replace(' ', '-');
+    const [committed, open, own] = [`${id}-committed`, `${id}-open`, `${id}-own`];
     await store.commit(committed, () => {});
     await library.transaction((tx) => library.run(tx, store.statement(own, [committed, open])));
     expect([await store.has(own, 'commit'), await store.passes(own)]).toEqual([
@@ -148,7 +179,7 @@ describe.each(['Drizzle', 'Knex', 'Kysely', 'TypeORM', 'Prisma'])('%s', (name) =
     ]);
   });
 
-  test.each(name === 'Prisma' ? [] : ['sendInTransaction()'])(
+  test.each(name.startsWith('Prisma') ? [] : ['sendInTransaction()'])(
     'sends it although the library commits the transaction of %s',
     async () => {
       const topic = await newTopic();

@@ -1,15 +1,18 @@
 /**
  * The guide's recipe for each library. This is JavaScript, because the type check must pass without these packages.
- * Each function takes the settings of a connection, and returns a `Library` of ../orms.test.ts.
+ * Each `open…` function takes the settings of a connection, and returns a `Library` of ../orms.test.ts.
  */
 import { createRequire } from 'node:module';
 import { PrismaPg } from '@prisma/adapter-pg';
+import { createPostgresControlClient } from '@prisma/orm-postgres/control';
+import postgres from '@prisma/orm-postgres/runtime';
 import { drizzle } from 'drizzle-orm/node-postgres';
 import createKnex from 'knex';
 import { Kysely, PostgresDialect, sql } from 'kysely';
 import pg from 'pg';
 import { DataSource, EntitySchema } from 'typeorm';
 import { orders } from './drizzle-schema.mjs';
+import { contract } from './prisma-contract.mjs';
 
 function openDrizzle(connection) {
   const db = drizzle(new pg.Pool(connection));
@@ -65,7 +68,7 @@ async function openTypeOrm({ host, user }) {
   };
 }
 
-function openPrisma(connection) {
+function openPrisma7(connection) {
   const { PrismaClient } = createRequire(import.meta.url)('@prisma/client');
   const prisma = new PrismaClient({ adapter: new PrismaPg(connection) });
   return {
@@ -76,10 +79,44 @@ function openPrisma(connection) {
   };
 }
 
+function run(tx, statement) {
+  const template = Object.assign([statement], { raw: [statement] });
+  return tx.execute(tx.raw.sql(template).affectedCount().build());
+}
+
+function openPrisma8(connection) {
+  const pool = new pg.Pool(connection);
+  const db = postgres({ contract, pg: pool });
+  return {
+    transaction: (work) => db.transaction(work),
+    run,
+    save: (tx, order) => tx.orm.public.orders.create(order),
+    close: () => db.close().then(() => pool.end()),
+  };
+}
+
+/** What `prisma db update` does if its user agrees to every loss. It keeps its files in `directory`. */
+export async function updateWithPrisma8(connection, directory) {
+  const control = createPostgresControlClient({ connection });
+  try {
+    await control.dbUpdate({
+      contract,
+      mode: 'apply',
+      acceptDataLoss: true,
+      answerQuestions: async () => [],
+      migrationsDir: directory,
+      invocation: { cwd: directory, dbGiven: true },
+    });
+  } finally {
+    await control.close();
+  }
+}
+
 export const LIBRARIES = {
   Drizzle: openDrizzle,
   Knex: openKnex,
   Kysely: openKysely,
   TypeORM: openTypeOrm,
-  Prisma: openPrisma,
+  'Prisma 7': openPrisma7,
+  'Prisma 8': openPrisma8,
 };
