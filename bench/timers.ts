@@ -119,7 +119,7 @@ try {
   const later = lateMs.filter(
     (late, n) => !Number.isNaN(late) && (dueOf(n) < killedMs - 1_000 || dueOf(n) > killedMs + 10_000),
   );
-  const gapMs = lateMs.reduce((max, late) => (late > max ? late : max), 0);
+  const gapMs = lateMs.reduce((max, late) => (Number.isNaN(late) ? max : Math.max(max, late)), 0);
   console.log(
     JSON.stringify({
       timers,

@@ -63,7 +63,7 @@ export class Director {
   }
 
   async whileGroupIsAway(brokerName: string): Promise<void> {
-    await this.#eachWorkload((workload) => workload.whileGroupIsAway?.(brokerName));
+    await this.#eachWorkload(async (workload) => await workload.whileGroupIsAway?.(brokerName));
   }
 
   /** Begins the work that lasts for days. @returns its end */
