@@ -77,7 +77,7 @@ async function readAll(): Promise<void> {
   const queues = await puller.queues(TOPIC);
   await Promise.all(
     queues.map(async (queue) => {
-      for (let offset = 0; seen < timers && performance.now() < giveUpMs; ) {
+      for (let offset = 0; seen < timers && performance.now() < giveUpMs;) {
         const pulled = await puller.pull(queue, offset, { waitMs: 1_000, maxMessages: 4_096 }).catch(() => null);
         if (pulled === null) await sleep(100);
         for (const message of pulled?.messages ?? []) {

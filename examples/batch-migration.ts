@@ -47,7 +47,7 @@ const consumer = client.consumer({
 await consumer.start();
 
 const producer = client.producer();
-for (let sent = 0; sent < ROWS; ) {
+for (let sent = 0; sent < ROWS;) {
   const from = Number(old.prepare('SELECT id FROM progress').get()?.['id']);
   const rows = old
     .prepare('SELECT id, name FROM users WHERE id > ? ORDER BY id LIMIT ?')

@@ -87,7 +87,7 @@ export function groupsIn(history: History, chunk: Chunk, bytes: Uint8Array): Arc
   const damaged = (fault: string): StoreError =>
     new UnreadableObject(`${history.urlOf(chunk)} is damaged (${fault}); ${REPLACE_OR_GO_BACK}`);
   const groups: ArchivedGroup[] = [];
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const last = groups.at(-1);
     const expected = last && {
       position: chunk.position + at,

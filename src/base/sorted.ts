@@ -89,7 +89,7 @@ export function* sortedByKey<T>(keys: Float64Array, values: readonly T[], budget
 }
 
 function* merge(some: Float64Array, others: Float64Array, into: Float64Array, budget: Budget): Task {
-  for (let a = 0, b = 0; a + b < into.length; ) {
+  for (let a = 0, b = 0; a + b < into.length;) {
     const takesOther = a === some.length || (b < others.length && (others[b] as number) < (some[a] as number));
     into[a + b] = (takesOther ? others[b++] : some[a++]) as number;
     if (budget.shouldYield(1)) yield;

@@ -90,7 +90,7 @@ export class Deadlines {
     this.#timer = null;
     this.#armedMs = Number.POSITIVE_INFINITY;
     const now = this.#clock.monotonicMs();
-    for (let count = 0; count < MAX_DUE_PER_TURN; ) {
+    for (let count = 0; count < MAX_DUE_PER_TURN;) {
       const first = this.#heap[0];
       if (first === undefined || first.dueMs > now) break;
       count += first.weight ?? 1;
@@ -111,7 +111,7 @@ export class Deadlines {
   }
 
   #down(from: number): void {
-    for (let at = from; ; ) {
+    for (let at = from; ;) {
       let least = at;
       for (let child = 2 * at + 1; child <= 2 * at + 2 && child < this.#heap.length; child++) {
         if ((this.#heap[child] as Deadline).dueMs < (this.#heap[least] as Deadline).dueMs) least = child;

@@ -170,7 +170,7 @@ export class CommitLogReader {
     const runs: GroupRun[] = [];
     let left = maxBytes;
 
-    for (let next = firstIndex; next <= lastIndex; ) {
+    for (let next = firstIndex; next <= lastIndex;) {
       const meta = groups.groupContaining(next);
       if (meta === null || (meta.sizeBytes > left && runs.length > 0)) break;
       const found = hot.find(meta.position, meta.sizeBytes);
@@ -297,7 +297,7 @@ export class CommitLogReader {
       const runs = hot ?? [await this.coldGroups(next, toIndex, HASH_READ_BYTES)];
       for (const run of runs) {
         // Skips groups that are only partly in the range: the first may begin before it, the last may end after it.
-        for (let at = 0; at < run.bytes.length; ) {
+        for (let at = 0; at < run.bytes.length;) {
           const header = readGroupHeader(run.bytes, at);
           assert(typeof header !== 'string', 'verified group without a header');
           if (header.firstIndex >= fromIndex && header.lastIndex <= toIndex) {

@@ -51,7 +51,7 @@ function* packMap(map: object, parts: Uint8Array[], budget: Budget): Task {
 
 /** Packs the values back to back. Light ones share a call of the packer, which costs more than a small value. */
 function* packValues(values: readonly unknown[], parts: Uint8Array[], budget: Budget): Task {
-  for (let from = 0; from < values.length; ) {
+  for (let from = 0; from < values.length;) {
     let to = from;
     let weight = 0;
     for (; to < values.length; to++) {

@@ -158,7 +158,7 @@ export class DirectorySource implements LogSource {
       const reader = isCompressed ? new CompressedReader(file, base) : file;
       const copyEnds = this.#copies.map((copy) => copy.position + copy.bytes.length);
       const end = isCompressed ? to : Math.min(to, Math.max(base + (await file.sizeBytes()), ...copyEnds));
-      for (let position = from; position < end; ) {
+      for (let position = from; position < end;) {
         const start = position;
         await readAround(reader, buffer.fill(0).subarray(0, base + this.segmentBytes - start), start - base);
         this.#applyCopies(buffer, start);

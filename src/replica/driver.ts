@@ -94,7 +94,7 @@ export class RaftDriver {
     const metas: GroupMeta[] = [];
     let index = message.firstIndex;
     let chain: number | null = null;
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       const verified = verifyGroup(bytes.subarray(at));
       if (!verified.ok) return verified.reason;
 

@@ -74,7 +74,7 @@ export class Register {
    */
   async change(decide: (now: Handovers) => Handovers | null): Promise<Handovers> {
     this.#listedMs = Number.NEGATIVE_INFINITY;
-    for (let taken = 0; ; ) {
+    for (let taken = 0; ;) {
       const now = await this.read();
       if (this.#known.version < taken)
         throw new StoreError(`${this.#store.url}/${this.#nameOf(taken)} exists, but cannot be read yet; try again`);

@@ -88,7 +88,7 @@ export class HistoryWriter {
   flush(): void {
     if (this.#waiting === '') return;
     const bytes = Buffer.from(this.#waiting);
-    for (let at = 0; at < bytes.length; ) at += writeSync(this.#file, bytes, at);
+    for (let at = 0; at < bytes.length;) at += writeSync(this.#file, bytes, at);
     this.#waiting = '';
   }
 
@@ -163,7 +163,7 @@ export function writeHistory(path: string, lines: Iterable<HistoryLine>): number
   let waiting = '';
   const flush = (): void => {
     const bytes = Buffer.from(waiting);
-    for (let at = 0; at < bytes.length; ) at += writeSync(file, bytes, at);
+    for (let at = 0; at < bytes.length;) at += writeSync(file, bytes, at);
     waiting = '';
   };
   try {

@@ -68,7 +68,7 @@ export function makeSchedule(seed: number, minutes: number, faults: readonly str
   const rounds: Round[] = [];
   let id = 0;
   let swarm: FaultKind[] = [];
-  for (let atMs = OPENING_MS; ; ) {
+  for (let atMs = OPENING_MS; ;) {
     if (rounds.length % ROUNDS_OF_A_SWARM === 0) swarm = drawSwarm(prng, kinds, uses);
     const planned = drawFaults(prng, swarm, uses).map((kind, at) => planOf(prng, ++id, kind, at));
     const lastsMs = Math.max(...planned.map(({ afterMs, holdMs }) => afterMs + holdMs));

@@ -269,7 +269,7 @@ export class DurableProbe implements Omit<DurableView, 'deciders'>, MembershipDi
 
   #log(disk: SimDisk, image: MachineImage, path: string, bytes: Uint8Array, position: number): void {
     image.unfinished.delete(path);
-    for (let at = 0; at + GROUP_HEADER_BYTES <= bytes.length; ) {
+    for (let at = 0; at + GROUP_HEADER_BYTES <= bytes.length;) {
       const header = readU32(bytes, at) === GROUP_MAGIC ? readGroupHeader(bytes, at) : null;
       if (header === null || typeof header === 'string') {
         at += BLOCK_BYTES;

@@ -301,7 +301,7 @@ export class Rot {
  * them back.
  */
 export function isSuperseded(original: Uint8Array, now: Uint8Array): boolean {
-  for (let at = 0; at < original.length; ) {
+  for (let at = 0; at < original.length;) {
     const [before, after] = [readGroupHeader(original, at), readGroupHeader(now, at)];
     if (typeof before === 'string' || typeof after === 'string' || after.position !== before.position) return false;
     const end = at + after.sizeBytes;
@@ -315,7 +315,7 @@ export function isSuperseded(original: Uint8Array, now: Uint8Array): boolean {
 
 /** Whether the bytes are write groups back to back, judged by their headers. */
 export function areGroups(bytes: Uint8Array): boolean {
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const header = readGroupHeader(bytes, at);
     if (typeof header === 'string') return false;
     at += header.sizeBytes;
@@ -326,7 +326,7 @@ export function areGroups(bytes: Uint8Array): boolean {
 /** Groups of one segment file up to an index and a position. */
 function committedGroups(disk: SimDisk, path: string, lastIndex: number, endPosition: number): Stretch[] {
   const groups: Stretch[] = [];
-  for (let at = BLOCK_BYTES; at + GROUP_HEADER_BYTES <= disk.visibleSize(path); ) {
+  for (let at = BLOCK_BYTES; at + GROUP_HEADER_BYTES <= disk.visibleSize(path);) {
     const header = groupHeaderAt(disk.peek(path, at, GROUP_HEADER_BYTES), path, at);
     if (header === null) break;
     if (header.lastIndex > lastIndex || header.position + header.sizeBytes > endPosition) break;

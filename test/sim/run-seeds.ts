@@ -19,8 +19,7 @@ export interface SeedFailure {
   readonly message: string;
 }
 export type SeedOutcome =
-  | { readonly result: RunResult; readonly failure: null }
-  | { readonly result: null; readonly failure: SeedFailure };
+  { readonly result: RunResult; readonly failure: null } | { readonly result: null; readonly failure: SeedFailure };
 
 /** Runs one seed. An error in it is returned as a failure, not thrown. */
 export async function trySeed(

@@ -40,7 +40,7 @@ async function work(url: string, done: Tally): Promise<void> {
   const take = async (path: string): Promise<Taken['jobs'][number] | undefined> =>
     (JSON.parse(await post(`${url}/${path}`, '', { Prefer: 'wait=0' })) as Taken).jobs[0];
 
-  for (let job = await take('take'); job !== undefined; ) {
+  for (let job = await take('take'); job !== undefined;) {
     done.add(numberOf(job.body));
     job = (await take(`attempts/${job.receipt}/finish?take=1`)) ?? (await take('take'));
   }

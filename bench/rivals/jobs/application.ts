@@ -39,7 +39,7 @@ async function pace(live: Queue<Job>, rate: number, seconds: number): Promise<nu
   let confirmed = 0;
   const confirm = (): void => void confirmed++;
 
-  for (let dueS = 0; dueS < seconds && elapsedS() < seconds; ) {
+  for (let dueS = 0; dueS < seconds && elapsedS() < seconds;) {
     await sleep(Math.max(1, (dueS - elapsedS()) * 1000));
     for (const nowS = elapsedS(); dueS <= nowS && jobs - confirmed < rate / 2; jobs++) {
       // A rejection ends the process.

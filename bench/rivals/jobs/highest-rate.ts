@@ -9,7 +9,7 @@ const PRECISION = 1.1;
 export async function highestRate(holds: (rate: number) => Promise<boolean>): Promise<number> {
   let held = 0;
   let failed = Number.POSITIVE_INFINITY;
-  for (let rate = FIRST_RATE; rate >= LOWEST_RATE && failed > held * PRECISION; ) {
+  for (let rate = FIRST_RATE; rate >= LOWEST_RATE && failed > held * PRECISION;) {
     const isRising = failed === Number.POSITIVE_INFINITY;
     // One stall of the machine must not end the rise.
     if ((await holds(rate)) || (isRising && (await holds(rate)))) held = rate;

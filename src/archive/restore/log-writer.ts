@@ -116,7 +116,7 @@ export class LogWriter {
 
   async #until(isDone: () => boolean): Promise<void> {
     const { clock } = this.#io;
-    for (const stalledAtMs = clock.monotonicMs() + STALLED_MS; !isDone(); ) {
+    for (const stalledAtMs = clock.monotonicMs() + STALLED_MS; !isDone();) {
       if (this.log.poisoned !== null) throw this.log.poisoned;
       // The log itself would wait for space for ever.
       if (this.log.diskFull && clock.monotonicMs() >= stalledAtMs)

@@ -53,7 +53,7 @@ async function visitTimers(
   if (queue === undefined) return;
 
   const units = new UnitBatch(UNITS_PER_READ);
-  for (let offset = queue.minOffset; offset < queue.nextOffset; ) {
+  for (let offset = queue.minOffset; offset < queue.nextOffset;) {
     if (scheduler.shouldYield()) await scheduler.pause('request');
     const length = await queue.index.readUnits(offset, UNITS_PER_READ, units);
     if (length === 0) break;

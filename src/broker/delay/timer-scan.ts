@@ -92,7 +92,7 @@ export async function scanTimers(
   const units = new UnitBatch(UNITS_PER_READ);
   const columns = new TimerColumns();
   let upTo = last;
-  for (let offset = queue.minOffset; offset < queue.nextOffset; ) {
+  for (let offset = queue.minOffset; offset < queue.nextOffset;) {
     await scheduler.pause('request');
     if (ended()) return;
     const reading = queue.index.readUnits(offset, UNITS_PER_READ, units);

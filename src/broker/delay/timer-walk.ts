@@ -20,7 +20,7 @@ export async function* timersIn(
 ): AsyncGenerator<TimerUnit[]> {
   if (queue === undefined || from >= queue.nextOffset) return;
   const batch = new UnitBatch(unitsPerRead);
-  for (let offset = from; offset < queue.nextOffset; ) {
+  for (let offset = from; offset < queue.nextOffset;) {
     if (scheduler.shouldYield()) await scheduler.pause('background');
     const length = await queue.index.readUnits(Math.max(offset, queue.minOffset), unitsPerRead, batch);
     if (length === 0) return;

@@ -99,7 +99,7 @@ export async function* batchesOf<T extends { readonly reference: DeliveryReferen
   waiting: WaitingReferences,
   timers: readonly T[],
 ): AsyncGenerator<readonly [T, WaitingBatch]> {
-  for (const unread = [...timers]; unread.length > 0; ) {
+  for (const unread = [...timers]; unread.length > 0;) {
     const some = unread.splice(0, countWithin(unread, READ_BYTES));
     const entries = await waiting.entriesOf(some.map(({ reference }) => reference));
 

@@ -46,7 +46,7 @@ export class LogRanges {
     const at = (i: number): Range => ranges[i] as Range;
     const end = (i: number): number => at(i).position + at(i).sizeBytes;
     ranges.sort((a, b) => a.position - b.position);
-    for (let from = 0; from < ranges.length; ) {
+    for (let from = 0; from < ranges.length;) {
       const start = at(from).position;
       let to = from + 1;
       while (to < ranges.length && at(to).position - end(to - 1) <= SPAN_GAP_BYTES && end(to) - start <= SPAN_BYTES)

@@ -153,7 +153,7 @@ export class SharedReads {
 
   /** Passes over damage like padding. The read that needs a damaged entry reports it. */
   #keep({ topicId, from }: Span, bytes: Uint8Array): void {
-    for (let at = 0; at + ENTRY_HEADER_BYTES <= bytes.length; ) {
+    for (let at = 0; at + ENTRY_HEADER_BYTES <= bytes.length;) {
       const magic = readU32(bytes, at + Entry.magic);
       const sizeBytes = readU32(bytes, at + Entry.sizeBytes);
       if (magic === GROUP_MAGIC) at += GROUP_HEADER_BYTES;

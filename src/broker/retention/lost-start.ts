@@ -44,7 +44,7 @@ async function lostIn({ scheduler, state }: BrokerContext, bucket: number, posit
   const read = new UnitBatch(UNITS_PER_READ);
   const duesMs: number[] = [];
   const positions: number[] = [];
-  for (let offset = queue?.minOffset ?? 0; queue !== undefined && offset < queue.nextOffset; ) {
+  for (let offset = queue?.minOffset ?? 0; queue !== undefined && offset < queue.nextOffset;) {
     await scheduler.pause('background');
     const length = await queue.index.readUnits(offset, UNITS_PER_READ, read);
     if (length === 0) break;

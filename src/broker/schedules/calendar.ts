@@ -66,7 +66,7 @@ export class Calendar {
   /** @returns up to `count` due times, beginning with `firstMs` */
   from(firstMs: number, count: number): number[] {
     const duesMs = firstMs === NEVER ? [] : [firstMs];
-    for (let dueMs = firstMs; dueMs !== NEVER && duesMs.length < count; ) {
+    for (let dueMs = firstMs; dueMs !== NEVER && duesMs.length < count;) {
       dueMs = this.following(dueMs);
       if (dueMs !== NEVER) duesMs.push(dueMs);
     }
@@ -91,7 +91,7 @@ export class Calendar {
     }
 
     const duesMs: number[] = [];
-    for (let dueMs = latestMs; dueMs >= oldestMs; ) {
+    for (let dueMs = latestMs; dueMs >= oldestMs;) {
       duesMs.push(dueMs);
       if (dueMs === firstMs || duesMs.length === most) break;
 

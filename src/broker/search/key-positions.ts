@@ -13,7 +13,7 @@ export async function positionsWithKey(
   before: number = Number.MAX_SAFE_INTEGER,
 ): Promise<number[]> {
   const all: number[] = [];
-  for (let beforePosition: number | null = before; beforePosition !== null; ) {
+  for (let beforePosition: number | null = before; beforePosition !== null;) {
     const { positions, restBefore } = await ids.findKey(topicId, hash, { ...SEARCH, beforePosition });
     all.push(...positions);
     beforePosition = restBefore;

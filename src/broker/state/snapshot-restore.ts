@@ -136,7 +136,7 @@ function restoreProducers(bytes: Uint8Array, tables: StateTables): void {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   const number = (at: number): number => view.getFloat64(8 * at, true);
   const count = bytes.length / 8;
-  for (let at = 0; at < count; ) {
+  for (let at = 0; at < count;) {
     const results = at + PRODUCER_COLUMNS <= count ? number(at + 6) : 0;
     const end = at + PRODUCER_COLUMNS + results * RESULT_COLUMNS;
     assert(end <= count, 'the saved state ends within a producer');

@@ -95,7 +95,7 @@ export class TailReplay {
       await replay.#withJournal(() => replay.#deliverTail());
     }
 
-    for (let hasAdvanced = true; hasAdvanced; ) {
+    for (let hasAdvanced = true; hasAdvanced;) {
       hasAdvanced = false;
       for (const replay of replays)
         if (await replay.#deliverDeferred(replay.#deferred.takeReady(unsent))) hasAdvanced = true;

@@ -181,7 +181,7 @@ export class DeadLetterReader {
 
   async *#pages(brokerName: string, from: number, to: number, reading: Reading = {}): AsyncGenerator<DeadLetter[]> {
     const { pageSize = PAGE_DEAD_LETTERS, isWanted = () => true, isOnlyCopied = false } = reading;
-    for (let offset = from, end = to; offset < end; ) {
+    for (let offset = from, end = to; offset < end;) {
       const { messages, isWhole, minOffset, nextOffset } = await this.#pull(brokerName, offset, pageSize);
       end = await this.shifted({ brokerName, offset: end }, minOffset);
       const { marks, reasons, deletedBefore } = await this.#marks(brokerName, messages, isOnlyCopied);

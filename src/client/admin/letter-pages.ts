@@ -81,7 +81,7 @@ async function nextLetters<T>(pages: AsyncIterator<T[]>): Promise<T[]> {
 
 /** Reads the next page while the caller works on one. */
 export async function* readAhead<T>(pages: AsyncIterator<T>): AsyncGenerator<T> {
-  for (let page = await pages.next(); page.done !== true; ) {
+  for (let page = await pages.next(); page.done !== true;) {
     const next = pages.next();
     // The caller may leave before it needs that page.
     next.catch(() => undefined);

@@ -30,7 +30,7 @@ export async function offsetsOfCopies(
 ): Promise<Map<number, number>> {
   const offsets = new Map<number, number>();
   try {
-    for (let offset = from, end = await endOf(core, queue, timeoutMs); offset < end; ) {
+    for (let offset = from, end = await endOf(core, queue, timeoutMs); offset < end;) {
       const { batches, nextOffset } = await pullBatches(core, queue, offset, PULLED_MESSAGES, timeoutMs);
       if (nextOffset <= offset) throw new LedgerError('OFFSET_OUT_OF_RANGE', `it ends before offset ${end}`);
 

@@ -51,7 +51,7 @@ export async function findDeadLetters(
   const until = clock.monotonicMs() + searchTimeoutMs;
   const letters: DeadLetter[] = [];
   let searched = 0;
-  for (let from = placesIn(cursor); ; ) {
+  for (let from = placesIn(cursor); ;) {
     const page = await dead.newest({ before: from, limit, timeoutMs });
     searched += page.letters.length;
     for (const letter of page.letters) if (await isListed(letter, filter, readable)) letters.push(letter);

@@ -194,7 +194,7 @@ class Tail {
   /** The messages from an offset up to `from`. It stops once it has `max`. */
   async #read({ messages }: Cluster, first: number, max: number): Promise<ReceivedMessage[]> {
     const found: ReceivedMessage[] = [];
-    for (let offset = first; offset < this.from && found.length < max; ) {
+    for (let offset = first; offset < this.from && found.length < max;) {
       const maxMessages = Math.min(this.from - offset, max - found.length);
       const pulled = await messages.pull(this.queue, offset, {
         maxMessages,

@@ -11,7 +11,7 @@ export function readBoundedFile(path: string, maxBytes = MAX_SETTINGS_BYTES): Bu
   const bytes = Buffer.allocUnsafe(maxBytes + 1);
   const fd = openSync(path, 'r');
   try {
-    for (let sizeBytes = 0; sizeBytes <= maxBytes; ) {
+    for (let sizeBytes = 0; sizeBytes <= maxBytes;) {
       const read = readSync(fd, bytes, sizeBytes, bytes.length - sizeBytes, null);
       if (read === 0) return Buffer.from(bytes.subarray(0, sizeBytes));
       sizeBytes += read;

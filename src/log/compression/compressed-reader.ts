@@ -71,7 +71,7 @@ export class CompressedReader implements SegmentReader {
   /** Visits the intact ones of `count` frames. */
   async visit(first: number, count: number, visit: (frame: number, bytes: Uint8Array) => void): Promise<void> {
     const table = await this.#bytes(rowAt(first), count * ROW_BYTES);
-    for (let frame = first; frame < first + count; ) {
+    for (let frame = first; frame < first + count;) {
       const rows = adjacentRows(table.subarray((frame - first) * ROW_BYTES));
       const head = rows[0];
       const tail = rows.at(-1);

@@ -31,7 +31,7 @@ export class CompressedWriter {
   async append(bytes: Uint8Array): Promise<void> {
     assert(this.#takenBytes + bytes.length <= this.#segmentBytes, 'more bytes than a segment has');
 
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       const used = this.#takenBytes % FRAME_BYTES;
       const part = bytes.subarray(at, at + FRAME_BYTES - used);
       this.#frame.set(part, used);

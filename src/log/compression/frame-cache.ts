@@ -41,7 +41,7 @@ export class FrameCache {
   /** Like reader.read(). */
   async read(reader: CompressedReader, into: Uint8Array, offset: number, segmentBytes: number): Promise<number> {
     const end = offset + into.length;
-    for (let from = offset; from < end; ) {
+    for (let from = offset; from < end;) {
       const number = Math.floor(from / FRAME_BYTES);
       const part = into.subarray(from - offset, (number + 1) * FRAME_BYTES - offset);
       if (this.#get(reader, number) === null) {

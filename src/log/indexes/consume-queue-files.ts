@@ -255,7 +255,7 @@ export class QueueFiles {
     if (!this.#directoryMade) await this.#disk.mkdir(this.#directory);
     this.#directoryMade = true;
 
-    for (let done = 0; done < units.length; ) {
+    for (let done = 0; done < units.length;) {
       const last = this.#starts.at(-1);
       const isNew = last === undefined || last === this.#sealed || this.end - last >= this.#unitsPerFile;
       const start = isNew ? this.end : last;

@@ -406,7 +406,7 @@ export class IndexFile {
 
     // A chain can be entered only at its head, so this scans backwards for one of its items. The chain is long, so that
     // is usually near.
-    for (let end = low; end > 0; ) {
+    for (let end = low; end > 0;) {
       const first = Math.max(0, end - SCAN_ITEMS);
       const items = await this.#items(first, end - first);
       for (let at = items.length - ITEM_BYTES; at >= 0; at -= ITEM_BYTES) {

@@ -142,7 +142,7 @@ function decode(slot: Uint8Array): Slot | null {
  */
 function isWhole({ copy, position, endPosition, index }: WriteRecord): boolean {
   let lastIndex = index;
-  for (let at = 0; at < copy.length; ) {
+  for (let at = 0; at < copy.length;) {
     const header = readGroupHeader(copy, at);
     if (typeof header === 'string' || header.position !== position + at) return false;
     if (!verifyGroup(copy.subarray(at, at + header.sizeBytes)).ok) return false;

@@ -162,7 +162,7 @@ export function verifyPeerRun(bytes: Uint8Array, cursor: LogCursor, segmentBytes
 function differing(good: Uint8Array, local: Uint8Array, position: number): { ranges: Range[]; lastSameIndex: number } {
   const ranges: Range[] = [];
   let lastSameIndex = 0;
-  for (let at = 0; at < good.length; ) {
+  for (let at = 0; at < good.length;) {
     const header = readGroupHeader(good, at);
     assert(typeof header !== 'string' && header.sizeBytes >= GROUP_HEADER_BYTES, 'verified group without a header');
 

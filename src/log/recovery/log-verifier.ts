@@ -54,7 +54,7 @@ export class LogVerifier implements LogFiles {
     const bytes = new Uint8Array(BLOCK_BYTES);
     let steps = stepsBack;
 
-    for (let index = this.#indexAtOrBefore(position); index > groups.firstIndex; ) {
+    for (let index = this.#indexAtOrBefore(position); index > groups.firstIndex;) {
       const mark = groups.groupStartAtOrBelow(index);
       if (mark.index <= groups.firstIndex) break;
 

@@ -23,7 +23,7 @@ export async function rewriteTail(
 
   const buffer = disk.allocateAligned(REWRITE_BYTES);
   let total = 0;
-  for (let position = from - (from % BLOCK_BYTES); position < end; ) {
+  for (let position = from - (from % BLOCK_BYTES); position < end;) {
     const base = baseOf(position, segmentBytes);
     const sizeBytes = Math.min(buffer.length, end - position, base + store.filledBytes(base) - position);
     if (position === base || sizeBytes <= 0 || store.isCompressed(base)) {

@@ -47,7 +47,7 @@ export class PropertySlots {
     const bytes = this.#bytes;
     this.#from.fill(-1);
     let missing = this.#names.length;
-    for (let at = from; missing > 0 && at + PROPERTY_HEADER_BYTES <= to; ) {
+    for (let at = from; missing > 0 && at + PROPERTY_HEADER_BYTES <= to;) {
       const nameAt = at + PROPERTY_HEADER_BYTES;
       const nameBytes = bytes[at] as number;
       const next = nameAt + nameBytes + readU16(bytes, at + 1);

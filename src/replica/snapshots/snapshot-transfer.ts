@@ -68,7 +68,7 @@ export class SnapshotSender {
       const totalBytes = this.#store.fileBytes(meta);
       const bytes = new Uint8Array(SLICE_BYTES);
 
-      for (let offset = 0; offset < totalBytes; ) {
+      for (let offset = 0; offset < totalBytes;) {
         const hasCapacity = await this.#hasCapacity(transfer, offset);
         if (!hasCapacity) return;
 

@@ -25,9 +25,7 @@ type OutMetric =
   | 'ledgermq_filtered_out_bytes_total'
   | 'ledgermq_messages_expired_total';
 type PopMetric =
-  | 'rocketmq_consumer_ready_messages'
-  | 'rocketmq_consumer_inflight_messages'
-  | 'ledgermq_consumer_postponed_messages';
+  'rocketmq_consumer_ready_messages' | 'rocketmq_consumer_inflight_messages' | 'ledgermq_consumer_postponed_messages';
 type AgentLabels = readonly [language: string, version: string];
 
 const isSystem = (topic: string, group = ''): string => String(isReservedTopic(topic) || isSystemGroup(group));

@@ -68,12 +68,12 @@ const REPLIERS: Readonly<Record<string, (place: Place) => Promise<unknown>>> = {
   },
   'pop()': async (place) => {
     const consumer = closing(client.popConsumer(place));
-    for (let left = 3; left > 0; ) for (const popped of await consumer.pop()) left -= Number(await upper(popped));
+    for (let left = 3; left > 0;) for (const popped of await consumer.pop()) left -= Number(await upper(popped));
   },
   'a pull': async ({ topic }) => {
     const reader = client.pullConsumer();
     const [queue] = await reader.queues(topic);
-    for (let offset = 0; offset < 3; ) {
+    for (let offset = 0; offset < 3;) {
       const { messages, nextOffset } = await reader.pull(queue as MessageQueue, offset, { waitMs: 10_000 });
       await Promise.all(messages.map(upper));
       offset = nextOffset;

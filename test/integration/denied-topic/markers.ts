@@ -26,7 +26,7 @@ export function textOfBatches(raw: Uint8Array): string {
   const bytes = Buffer.from(raw);
   const texts = [bytes.toString('latin1')];
 
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const end = at + bytes.readUInt32LE(at + Batch.sizeBytes);
     const codec = batchCodec(bytes, at);
     if (codec !== Codec.none) {

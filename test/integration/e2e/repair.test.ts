@@ -88,7 +88,7 @@ async function pullFrom(replicaId: number): Promise<number> {
   await cluster.lead(replicaId);
   const puller = client.pullConsumer();
   let refused = 0;
-  for (let offset = 0; offset < 500; ) {
+  for (let offset = 0; offset < 500;) {
     try {
       const pulled = await puller.pull(queue, offset);
       for (const message of pulled.messages) {

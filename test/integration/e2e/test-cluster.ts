@@ -198,7 +198,7 @@ export async function drain(client: LedgerClient, queue: MessageQueue, from?: nu
   const puller = client.pullConsumer();
   const range = await puller.range(queue);
   const messages: ReceivedMessage[] = [];
-  for (let offset = from ?? range.minOffset; offset < range.maxOffset; ) {
+  for (let offset = from ?? range.minOffset; offset < range.maxOffset;) {
     const pulled = await puller.pull(queue, offset);
     messages.push(...pulled.messages);
     offset = pulled.nextOffset;

@@ -184,7 +184,7 @@ class Group {
         await client.producer().send({ topic: TOPIC, body: 'after' });
         const puller = client.pullConsumer();
         const queue = { topic: TOPIC, brokerName: 'a', queueId: 0 };
-        for (let offset = 0; ; ) {
+        for (let offset = 0; ;) {
           const { messages, nextOffset, maxOffset } = await puller.pull(queue, offset, {});
           for (const message of messages) found.add(message.text().split(' ')[0] as string);
           offset = nextOffset;

@@ -41,7 +41,7 @@ export async function crashWithDeferredWrites(
   const directories = group.replicas.map(({ dataDir }) => dataDir);
   const isExposed = (): boolean =>
     directories.every((dataDir) => existsSync(ringOf(dataDir))) && isEnough(directories.map(onlyInRing));
-  for (let sent = 0; ; ) {
+  for (let sent = 0; ;) {
     for (let i = 0; i < SENDS_PER_LOOK; i++) await producer.send({ topic, body: deferredBody(sent++) });
     for (const replica of group.replicas) replica.signal('SIGSTOP');
     if (isExposed()) {

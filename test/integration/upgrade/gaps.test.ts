@@ -86,7 +86,7 @@ test.each([1, 32])('a classic client pulls across gaps, %i messages at a time', 
   await using client = new TestClient(broker.port + 3);
   const pull = { consumerGroup: 'classic', topic: OLD_TOPIC, queueId: 0, maxMsgNums, sysFlag: 4, subscription: '*' };
   const found: number[][] = [];
-  for (let queueOffset = 0; queueOffset < JOB_COUNT; ) {
+  for (let queueOffset = 0; queueOffset < JOB_COUNT;) {
     const { body, fields } = await client.ask('pullMessage', { ...pull, queueOffset });
     found.push(...decodeMessages(body).map((message) => [Number(message.queueOffset), Number(message.body)]));
     expect(Number(fields['nextBeginOffset'])).toBeGreaterThan(queueOffset);

@@ -64,7 +64,7 @@ async function useOrderByKey(client: LedgerClient, topic: string): Promise<void>
   await client.producer().sendMany(['a1', 'a2', 'b1'].map((body) => ({ topic, body, orderingKey: body.charAt(0) })));
   await using consumer = client.popConsumer({ group: topic, topic, ordered: 'key', consumeFromWhere: 'first' });
   const deliveries: string[] = [];
-  for (let left = 3; left > 0; ) {
+  for (let left = 3; left > 0;) {
     const popped = await consumer.pop();
     deliveries.push(popped.map((message) => message.text()).join());
     await Promise.all(popped.map((message) => message.ack()));

@@ -57,7 +57,7 @@ export function readUnsynced(arenaPath: string): UnsyncedChange[] {
   if (arena.readBigUInt64LE(0) !== MAGIC) return [];
   const size = u53(8);
   const changes: UnsyncedChange[] = [];
-  for (let position = u53(TAIL_AT); position < u53(HEAD_AT); ) {
+  for (let position = u53(TAIL_AT); position < u53(HEAD_AT);) {
     const at = ARENA_HEADER_BYTES + (position % size);
     const kind = KINDS[arena.readUInt32LE(at + 4)] ?? 'pad';
     if (kind !== 'pad' && arena.readUInt32LE(at + 8) !== STATE_FREE) {

@@ -46,7 +46,7 @@ async function main(): Promise<void> {
   process.stdin.resume().on('end', () => process.exit(0));
   const consumer = memberOf(client, new PollRecorder(lane, REBALANCE_GROUP, values.member, { eachCall: true }));
   // Retries while no broker answers, until the process is killed.
-  for (let started = false; !started; ) started = await startedOr(consumer);
+  for (let started = false; !started;) started = await startedOr(consumer);
 }
 
 if (import.meta.main) await main();

@@ -69,7 +69,7 @@ export class PrioritiesWorkload implements Workload {
       sizeBytes: BODY_BYTES,
       priority,
     } as const;
-    for (let first = 0; !stop.aborted; ) {
+    for (let first = 0; !stop.aborted;) {
       if (this.#sentSinceEmpty >= MAX_AHEAD) {
         await sleep(REST_MS);
         continue;

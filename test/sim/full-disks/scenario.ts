@@ -213,7 +213,7 @@ class Run {
     const senders = [];
     for (const kept of all)
       senders.push({ kept, send: await kept.start(client, io), leftBytes: keptBytes / all.length });
-    for (let writtenBytes = 0, snapshotBytes = 0; writtenBytes < maxBytes && snapshotBytes < SEGMENT_BYTES / 3; ) {
+    for (let writtenBytes = 0, snapshotBytes = 0; writtenBytes < maxBytes && snapshotBytes < SEGMENT_BYTES / 3;) {
       const sender = senders.reduce((a, b) => (b.leftBytes > a.leftBytes ? b : a));
       if (sender.leftBytes < MAX_COUNTED_BYTES) break;
       const sent = await sender.send().catch(refusalOf);
@@ -244,7 +244,7 @@ class Run {
     addHook?: (body: Uint8Array) => Promise<void>,
   ): Promise<void> {
     let takenMs = io.clock.monotonicMs();
-    for (let left = Math.ceil(count); left > 0; ) {
+    for (let left = Math.ceil(count); left > 0;) {
       const message = this.#message('events', LARGE_BYTES);
       const sent = await (addHook?.(message.body) ?? producer.send(message)).catch(refusalOf);
       if (typeof sent === 'string' || left % 4 === 1)

@@ -96,7 +96,7 @@ async function produce(io: Io, stage: Stage, referee: ControlsReferee): Promise<
   const { client, prng } = await ready(io, stage, referee);
   const producer = client.producer();
   const life = stage.nextProducer();
-  for (let n = 0; stage.open; ) {
+  for (let n = 0; stage.open;) {
     for (let burst = prng.pick([1, 1, 12]); burst > 0; burst--, n++) {
       stage.referee.fabricated.sent(life, n);
       producer

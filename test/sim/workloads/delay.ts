@@ -87,7 +87,7 @@ async function produce(io: Io, stage: Stage, referee: DelayReferee): Promise<voi
   const producer = client.producer();
   const life = stage.nextProducer();
   const meanMs = 30 + prng.exponential(200);
-  for (let number = 0; stage.open; ) {
+  for (let number = 0; stage.open;) {
     for (let burst = prng.pick([1, 1, 1, 20]); burst > 0; burst--)
       send({ io, stage, referee, prng, client, producer }, life, number++);
     await sleep(io, prng.exponential(meanMs));

@@ -250,7 +250,7 @@ async function browse(
   const expected = referee.known();
   const letters: DeadLetter[] = [];
   let asked: ReadonlySet<string> | null = null;
-  for (let from: DeadLetterPlace | null | undefined; from !== null; ) {
+  for (let from: DeadLetterPlace | null | undefined; from !== null;) {
     const page = await deadLetters.list({ limit: PAGE_DEAD_LETTERS, ...(from === undefined ? {} : { from }) });
     for (const letter of page.letters) referee.letter(letter);
     letters.push(...page.letters);

@@ -60,7 +60,7 @@ async function produce(io: Io, stage: Stage, referee: ReservationReferee): Promi
   await ensureTopic(io, client, TOPIC, QUEUES);
   const producer = client.producer();
   const number = stage.nextProducer();
-  for (let n = 0; stage.open; ) {
+  for (let n = 0; stage.open;) {
     for (let burst = prng.pick([1, 1, 6]); burst > 0; burst--) {
       stage.referee.fabricated.sent(number, n);
       producer

@@ -140,7 +140,7 @@ async function consume(io: Io, stage: Stage, referee: SelectionReferee, selectio
 /** Finds all messages with this key, page by page. */
 async function searchFor(io: Io, client: LedgerClient, key: string): Promise<ReadonlySet<string>> {
   const found = new Set<string>();
-  for (let cursor: string | null | undefined; cursor !== null; ) {
+  for (let cursor: string | null | undefined; cursor !== null;) {
     const from = cursor;
     const page = await insist(io, () =>
       client.admin().queryMessages({ topic: TOPIC, key, max: PAGE, ...(from === undefined ? {} : { cursor: from }) }),

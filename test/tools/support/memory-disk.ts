@@ -31,7 +31,7 @@ class Pages {
     this.#pages = new Map(from === undefined ? [] : [...from.#pages].map(([at, page]) => [at, page.slice()]));
   }
   write(bytes: Uint8Array, position: number): void {
-    for (let done = 0; done < bytes.length; ) {
+    for (let done = 0; done < bytes.length;) {
       const number = Math.floor((position + done) / PAGE_BYTES);
       const within = (position + done) % PAGE_BYTES;
       const part = bytes.subarray(done, done + PAGE_BYTES - within);
@@ -46,7 +46,7 @@ class Pages {
     }
   }
   read(into: Uint8Array, position: number): void {
-    for (let done = 0; done < into.length; ) {
+    for (let done = 0; done < into.length;) {
       const within = (position + done) % PAGE_BYTES;
       const size = Math.min(PAGE_BYTES - within, into.length - done);
       const page = this.#pages.get(Math.floor((position + done) / PAGE_BYTES));

@@ -37,7 +37,7 @@ export async function leaveOldJobs(client: LedgerClient): Promise<void> {
 export async function pullAll(client: LedgerClient): Promise<number[]> {
   const reader = client.pullConsumer();
   const bodies: number[] = [];
-  for (let offset = 0; offset % SHIFT_STEP < JOB_COUNT; ) {
+  for (let offset = 0; offset % SHIFT_STEP < JOB_COUNT;) {
     const { messages, nextOffset } = await reader.pull(OLD_QUEUE, offset, { maxMessages: 2 });
     bodies.push(...messages.map((message) => Number(message.text())));
     offset = nextOffset;

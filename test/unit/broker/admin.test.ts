@@ -67,7 +67,7 @@ describe('administration', () => {
     const broker = BrokerHarness.ready({ A: 1_500, B: 400, C: 200, D: 3_000, E: 1 });
     const session = broker.session();
     const parts: string[][] = [];
-    for (let from: number | undefined = 0; from !== undefined; ) {
+    for (let from: number | undefined = 0; from !== undefined;) {
       const part = broker.ask(session, Op.topicList, { topics: [], from }) as ResponseBody<'topicList'>;
       parts.push(part.topics.map(({ topic }) => topic));
       from = part.next;
@@ -83,7 +83,7 @@ describe('administration', () => {
     for (const group of names) broker.ask(session, Op.groupResetOffset, { group, topic: 'T', queueId: 0, offset: 0 });
     broker.clock.runDeferred();
     const parts: string[][] = [];
-    for (let from: string | undefined = ''; from !== undefined; ) {
+    for (let from: string | undefined = ''; from !== undefined;) {
       const part = broker.ask(session, Op.groupList, { from }) as ResponseBody<'groupList'>;
       parts.push(part.groups.map(({ group }) => group));
       from = part.next;

@@ -137,7 +137,7 @@ test.each([
   const { scheduler, done, turn } = world();
   for (const priority of priorities)
     void (async () => {
-      for (await scheduler.pause(priority); ; ) {
+      for (await scheduler.pause(priority); ;) {
         done.push('p');
         if (scheduler.shouldYield(1)) await scheduler.pause(priority);
       }

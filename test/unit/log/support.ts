@@ -182,7 +182,7 @@ export async function entriesOf(log: CommitLog): Promise<{ index: number; term: 
   const visit = (entry: EntryView): void => {
     found.push({ index: entry.index, term: entry.term, body: entry.body.slice() });
   };
-  for (let next = log.firstIndex; next <= log.lastIndex; ) {
+  for (let next = log.firstIndex; next <= log.lastIndex;) {
     const hot = log.visitHot(next, log.lastIndex, visit);
     next = hot >= next ? hot + 1 : (await log.visitCold(next, log.lastIndex, visit)) + 1;
   }

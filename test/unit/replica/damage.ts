@@ -19,7 +19,7 @@ export function groupsOf(group: Group, id: number): FoundGroup[] {
   const disk = group.disk(id);
   for (const path of disk.paths(LOG).toReversed()) {
     const found: FoundGroup[] = [];
-    for (let at = BLOCK_BYTES; ; ) {
+    for (let at = BLOCK_BYTES; ;) {
       const bytes = disk.peek(path, at, GROUP_HEADER_BYTES + ENTRY_HEADER_BYTES);
       const header = bytes.length < GROUP_HEADER_BYTES ? 'short' : readGroupHeader(bytes);
       if (typeof header === 'string') break;

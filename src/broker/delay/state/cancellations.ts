@@ -70,7 +70,7 @@ export class Cancellations {
       let batches = 0;
       for (let at = 0; at < numbers.length; at = endOfBatch(at), batches++) if (out.shouldYield()) yield;
       out.list(batches);
-      for (let at = 0; at < numbers.length; ) {
+      for (let at = 0; at < numbers.length;) {
         const position = numbers[at + POSITION] as number;
         const topicId = numbers[at + TOPIC_ID] as number;
         const isEarly = numbers[at + EARLY] === 1;

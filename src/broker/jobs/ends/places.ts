@@ -11,8 +11,7 @@ import type { Sighting, Trace } from '../trace.ts';
 
 /** Where an unfinished job is: in a queue, at a timer, or in an open transaction. */
 export type JobLocation =
-  | Pick<Sighting, 'queue' | 'offset' | 'timer' | 'expiresAtMs'>
-  | { readonly halfPosition: number };
+  Pick<Sighting, 'queue' | 'offset' | 'timer' | 'expiresAtMs'> | { readonly halfPosition: number };
 
 /** The checkpoint that keeps a job from ending. */
 export interface Holdup {

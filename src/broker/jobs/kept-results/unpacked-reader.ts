@@ -54,7 +54,7 @@ export class UnpackedReader {
 
   async *#entries(topic: ResultsTopic, from: number, to: number): AsyncGenerator<ResultsOfEntry> {
     const { context, entries } = this.#parts;
-    for (let begin = from; begin < to; ) {
+    for (let begin = from; begin < to;) {
       const end = Math.min(to, begin - (begin % STRETCH_BYTES) + STRETCH_BYTES);
       const positions = await this.#listed(topic, begin, end);
       const withRefused = new Set(positions.length === 0 ? [] : await this.#listed('refused', begin, end));

@@ -42,7 +42,7 @@ export async function* delayedJobs(
   scope: Scope,
   after: ListPlace,
 ): AsyncGenerator<Candidate | Pick<Candidate, 'place'>> {
-  for (let from = after; ; ) {
+  for (let from = after; ;) {
     const { items, hasMore } = (await earliestTimers(scope, from)).take();
     for (const part of partsOf(items, hasMore, from)) {
       for await (const candidate of jobsOf(scope, part)) if (comparePlaces(candidate.place, after) > 0) yield candidate;

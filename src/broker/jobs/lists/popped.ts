@@ -13,7 +13,7 @@ type PoppedState = 'inProgress' | 'retrying';
  */
 export function poppedJobs(state: PoppedState): Candidates {
   return async function* (scope, after) {
-    for (let from = after; ; ) {
+    for (let from = after; ;) {
       const earliest = await scope.context.scheduler.run(earliestAfter(scope, state, from), { priority: 'request' });
       const { items, hasMore } = earliest.take();
       for (const item of items) {

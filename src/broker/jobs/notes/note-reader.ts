@@ -54,7 +54,7 @@ export class NoteReader {
   ): Promise<string | undefined> {
     const { context, ids } = this.#parts;
     const hash = noteHash(kind, group, id);
-    for (let beforePosition: number | null = Number.MAX_SAFE_INTEGER; beforePosition !== null; ) {
+    for (let beforePosition: number | null = Number.MAX_SAFE_INTEGER; beforePosition !== null;) {
       const { positions, restBefore } = await ids.findKey(topic.id, hash, { ...SEARCH, fromTimeMs, beforePosition });
       for (const position of positions) {
         if (position < context.state.startPosition()) break;

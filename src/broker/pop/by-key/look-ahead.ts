@@ -87,7 +87,7 @@ export class LookAhead {
     if (follower.isRunning) return;
     const { scheduler } = this.#parts.context;
     follower.isRunning = true;
-    for (let sources = this.#next(follower, 0); sources.length > 0; ) {
+    for (let sources = this.#next(follower, 0); sources.length > 0;) {
       await Promise.all(sources.map((source) => this.#prepare(follower, source)));
       if (scheduler.shouldYield()) await scheduler.pause('background');
       sources = this.#next(follower, (sources.at(-1) as PopSource).queue.queueId + 1);

@@ -955,7 +955,7 @@ describe('pop', () => {
             }
           }
         }
-        for (let quiet = 0; quiet < 2; ) {
+        for (let quiet = 0; quiet < 2;) {
           const popped = await pop(broker, session, { maxMessages: 1_000 });
           if (popped.checkpoint === 0) {
             quiet++;

@@ -126,7 +126,7 @@ function start(isShared = true, count = COUNT, batches = 2) {
   const drain = async (request: Partial<PullRequest> = {}) => {
     const end = broker.machine.topics.named(request.topic ?? RETRY)?.queues[0]?.nextOffset ?? 0;
     const all = [];
-    for (let offset = request.offset ?? 0; offset < end; ) {
+    for (let offset = request.offset ?? 0; offset < end;) {
       const { messages, nextOffset, counts } = await pull({ ...request, offset });
       expect(nextOffset).toBeGreaterThan(offset);
       expect(messages.length).toBeLessThanOrEqual(request.maxMessages ?? end);

@@ -148,7 +148,7 @@ export class Trial {
     const lag = () => this.#client.admin().lag(group);
 
     // The lag of a stream leaves out the retries that are not due, so the handler must also have been left alone.
-    for (const untilMs = nowMs() + PATIENCE_MS; nowMs() < untilMs; ) {
+    for (const untilMs = nowMs() + PATIENCE_MS; nowMs() < untilMs;) {
       const calls = this.#journal.calls.length;
       await sleep(10 * RETRY_MS);
       if (calls > 0 && calls === this.#journal.calls.length && (await lag().catch(() => null)) === 0) return true;

@@ -114,7 +114,7 @@ export class Operator {
   /** All pages of a list, without the dead letters that it shows as replayed. */
   async list({ state, filter: { text = '', ...narrowing } }: View): Promise<{ rows: Row[]; isComplete: boolean }> {
     const rows: Row[] = [];
-    for (let from = {}; ; ) {
+    for (let from = {}; ;) {
       const fields = { ...QUEUE, state, filter: text, ...narrowing, ...from };
       const page = await this.#page(state === 'deadLetter' ? 'deadLetters' : 'jobs', fields);
       for (const row of page.rows) if (!('replays' in row) || row.replays === 0) rows.push(rowOf(row));

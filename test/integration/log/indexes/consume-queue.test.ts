@@ -70,7 +70,7 @@ function apply(queues: ConsumeQueues, log: readonly Entry[], topicId = 1): void 
 async function readAll(queue: ConsumeQueue, fromOffset = 0, step = 7, readsAhead = false): Promise<Entry[]> {
   const units = new UnitBatch(step);
   const all: Entry[] = [];
-  for (let offset = fromOffset; ; ) {
+  for (let offset = fromOffset; ;) {
     const read = await queue.readUnits(offset, step, units, readsAhead);
     if (read === 0) return all;
     expect(read).toBe(units.length);

@@ -59,7 +59,7 @@ async function setup({ capacity = ITEMS, maxBytes = FOREVER, maxSteps = FOREVER 
 
 async function inPages(index: IndexFiles, key: number, before: number, max: number): Promise<number[]> {
   const found: number[] = [];
-  for (let beforePosition: number | null = before; beforePosition !== null; ) {
+  for (let beforePosition: number | null = before; beforePosition !== null;) {
     const hits = await index.search(hashOf(key), { ...ALWAYS, beforePosition, max });
     found.push(...hits.positions);
     beforePosition = hits.restBefore;

@@ -104,7 +104,7 @@ test('entries that a later leader has taken from its clients stay', async () => 
 
 test('a power loss at each step of the repair loses nothing', async () => {
   let step = 0;
-  for (let isCut = true; isCut; ) {
+  for (let isCut = true; isCut;) {
     const world = await afterOlderRun(++step, noops(2, 3, 4, 5));
     let left = step;
     isCut = await new Promise<boolean>((resolve, reject) => {

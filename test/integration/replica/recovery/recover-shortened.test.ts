@@ -15,7 +15,7 @@ function truncate(group: Group, id: number, keep: number): void {
   const disk = group.disk(id);
   for (const path of disk.paths('/data/commitlog').toReversed()) {
     const starts: number[] = [];
-    for (let at = BLOCK_BYTES; ; ) {
+    for (let at = BLOCK_BYTES; ;) {
       const bytes = disk.peek(path, at, GROUP_HEADER_BYTES);
       const header = bytes.length < GROUP_HEADER_BYTES ? 'short' : readGroupHeader(bytes);
       if (typeof header === 'string') break;

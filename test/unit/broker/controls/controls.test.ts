@@ -373,7 +373,7 @@ describe('the table', () => {
     expect(pause(5_000)).toBe('TOO_MANY');
     expect(pause(0)).toEqual({ isKnown: false });
     const names: string[] = [];
-    for (let hasMore = true; hasMore; ) {
+    for (let hasMore = true; hasMore;) {
       const asked = broker.request(broker.operator, Op.groupControls, { group: '', after: names.at(-1) ?? '' });
       broker.pass(1);
       const part = await broker.answer<ResponseBody<'groupControls'>>(broker.operator, asked);

@@ -204,7 +204,7 @@ test('jobs that ran early in any order are read as themselves, also after retent
 /** @returns the number of removed jobs, or the error */
 async function removeAll(lists: Lists, more: Partial<RequestBody<'jobRemoveAll'>> = {}): Promise<unknown> {
   let removed = 0;
-  for (let after: readonly number[] | undefined = []; after !== undefined; ) {
+  for (let after: readonly number[] | undefined = []; after !== undefined;) {
     const answer: ResponseBody<'jobRemoveAll'> = await lists.ask(Op.jobRemoveAll, {
       ...JOBS,
       isTrial: false,

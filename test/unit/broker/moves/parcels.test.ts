@@ -155,7 +155,7 @@ test('parcels take the jobs in the order of their due times, also if there are t
   await old.leave(delays.map((delay, idLow) => makeBatch({ idLow, ...after(delay) })));
 
   const duesMs: number[] = [];
-  for (let cursor: TimerCursor | undefined = PACK.cursor, stored = 0; cursor !== undefined; ) {
+  for (let cursor: TimerCursor | undefined = PACK.cursor, stored = 0; cursor !== undefined;) {
     const id = old.broker.request(old.session, Op.moveJobsOut, { topic: 'q', stored, pack: { ...PACK, cursor } });
     while (!old.session.answers.has(id)) await old.settle();
     const { parcel, next } = old.session.answers.get(id) as ResponseBody<'moveJobsOut'>;

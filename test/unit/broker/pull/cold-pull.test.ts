@@ -21,7 +21,7 @@ test('a cold pull over the end of a segment: a read ends there, and what is behi
 
   broker.replica.hotFrom = Number.POSITIVE_INFINITY;
   const found: Uint8Array[] = [];
-  for (let offset = 0; offset < batches.length; ) {
+  for (let offset = 0; offset < batches.length;) {
     const id = broker.pull(session, { offset });
     await new Promise((resolve) => setImmediate(resolve));
     const answer = session.answers.get(id) as PullResponse;

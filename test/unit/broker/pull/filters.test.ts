@@ -103,7 +103,7 @@ describe('filtered pulls', () => {
     const session = broker.session();
     for (let i = 0; i < 30; i++) broker.sent(session, 'T', 0, makeBatch({ properties: [amount(i)] }));
     const offsets: number[] = [];
-    for (let offset = 0; offset < 30; ) {
+    for (let offset = 0; offset < 30;) {
       const { nextOffset, bases } = await pulled(broker, session, { filter: 'amount = 29', offset });
       if (bases.length > 0) expect(bases).toEqual([29]);
       offsets.push(nextOffset);

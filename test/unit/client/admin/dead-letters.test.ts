@@ -61,7 +61,7 @@ describe('dead letters of all broker groups', () => {
     const deadLetters = deadLettersAt(DEAD_LETTERS);
     const seen: string[] = [];
     const sizes: number[] = [];
-    for (let next = (await deadLetters.list({ limit: 0 })).next; next !== null; ) {
+    for (let next = (await deadLetters.list({ limit: 0 })).next; next !== null;) {
       const page = await deadLetters.list({ from: next, limit: 3 });
       seen.push(...page.letters.map(({ brokerName, offset }) => `${brokerName}:${offset}`));
       sizes.push(page.letters.length);
@@ -125,7 +125,7 @@ describe('the newest dead letters', () => {
   test('of all broker groups by time, page by page, each once', async () => {
     const deadLetters = deadLettersAt(DEAD_LETTERS);
     const seen: string[] = [];
-    for (let before: NewestDeadLetters['next'] = []; before !== null; ) {
+    for (let before: NewestDeadLetters['next'] = []; before !== null;) {
       const page = await deadLetters.newest({ before, limit: 3 });
       expect(page).toMatchObject({ total: 7, failed: [] });
       seen.push(...page.letters.map(({ brokerName, offset }) => `${brokerName}:${offset}`));

@@ -121,7 +121,7 @@ test.each(['waits to dial again', 'is dialling'])(
     world.kill(3);
     await world.clock.run(5_000);
     const untilDial = async (): Promise<void> => {
-      for (const dials = world.clientDials.length; world.clientDials.length === dials; ) await world.clock.run(1);
+      for (const dials = world.clientDials.length; world.clientDials.length === dials;) await world.clock.run(1);
     };
     await untilDial();
     await world.clock.run(5);

@@ -29,7 +29,7 @@ function apply(
 /** Applies plans until no move is left. @returns the number of moves */
 function settle(hosts: readonly string[], groups: readonly LedGroup[]): { groups: readonly LedGroup[]; moves: number } {
   let at = groups;
-  for (let moves = 0; ; ) {
+  for (let moves = 0; ;) {
     const plan = planMoves(hosts, at);
     if (plan.length === 0) return { groups: at, moves };
     for (const move of plan) at = apply(at, move);

@@ -281,7 +281,7 @@ function* deferredAcceptance(queues: number, wishes: Wishes, held: Held, budget:
 
 /** Quotas sum up to the number of queues, so a rejected queue always has a taker left to ask. */
 function place(first: number, wishes: Wishes, held: Held): void {
-  for (let queue = first; queue >= 0; ) {
+  for (let queue = first; queue >= 0;) {
     const wish = wishes.next(queue);
     queue = held.offer(wishes.taker(wish), queue, wishes.score(wish));
   }

@@ -77,7 +77,7 @@ export class Gaps {
 
   /** The deleted parts of [from, to), ascending. */
   *between(from: number, to: number): Iterable<readonly [start: number, end: number]> {
-    for (let start = this.firstFrom(from); start < to; ) {
+    for (let start = this.firstFrom(from); start < to;) {
       const end = this.skip(start);
       yield [start, Math.min(end, to)];
       start = this.firstFrom(end);
@@ -86,7 +86,7 @@ export class Gaps {
 
   /** The parts of [from, to) that are not deleted, ascending. They end after `maxOffsets`. */
   *outside(from: number, to: number, maxOffsets: number): Iterable<readonly [start: number, end: number]> {
-    for (let start = this.skip(from), left = maxOffsets; start < to && left > 0; ) {
+    for (let start = this.skip(from), left = maxOffsets; start < to && left > 0;) {
       const end = Math.min(to, this.firstFrom(start), start + left);
       yield [start, end];
       left -= end - start;

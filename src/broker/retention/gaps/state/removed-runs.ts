@@ -62,7 +62,7 @@ function* boundsOf(runs: ReadonlyRuns | undefined, budget: Budget): Task<Bounds>
 
 function* common(a: Bounds, b: Bounds, budget: Budget): Task<Bounds> {
   const both: number[] = [];
-  for (let i = 0, j = 0; i < a.length && j < b.length; ) {
+  for (let i = 0, j = 0; i < a.length && j < b.length;) {
     const start = Math.max(a[i] as number, b[j] as number);
     const end = Math.min(a[i + 1] as number, b[j + 1] as number);
     if (start < end) both.push(start, end);
@@ -80,7 +80,7 @@ export function* withRuns(gaps: Gaps, runs: Bounds, budget: Budget): Task<Gaps> 
 
   const { bounds } = gaps;
   const all: number[] = [];
-  for (let i = 0, j = 0; i < bounds.length || j < runs.length; ) {
+  for (let i = 0, j = 0; i < bounds.length || j < runs.length;) {
     const takesGap = (bounds[i] ?? Number.POSITIVE_INFINITY) < (runs[j] ?? Number.POSITIVE_INFINITY);
     const start = (takesGap ? bounds[i++] : runs[j++]) as number;
     const end = (takesGap ? bounds[i++] : runs[j++]) as number;

@@ -33,7 +33,7 @@ async function copyAgain(disks: SmallDisks): Promise<void> {
 /** [offset, count, log time, tags] of each batch. */
 async function batchesOf(queue: QueueState, from = queue.minOffset): Promise<number[][]> {
   const [rows, units] = [[] as number[][], new UnitBatch(7)];
-  for (let offset = from; offset < queue.nextOffset; ) {
+  for (let offset = from; offset < queue.nextOffset;) {
     const length = await queue.readUnits(offset, 7, units);
     for (let i = 0; i < length; i++)
       rows.push([units.baseOffset, units.count, units.logTimeMs, units.tagBloom].map((column) => column[i] as number));

@@ -45,7 +45,7 @@ class Jobs extends SmallDisks {
   /** The offsets of all messages that a reader gets. */
   async pullAll(): Promise<number[]> {
     const offsets: number[] = [];
-    for (let offset = 0; offset < this.queue.nextOffset; ) {
+    for (let offset = 0; offset < this.queue.nextOffset;) {
       const id = this.broker.pull(this.session, {
         topic: 'jobs',
         queueId: 0,

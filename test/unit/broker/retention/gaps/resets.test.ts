@@ -73,7 +73,7 @@ test.each(seedsOr(seedsFrom(1, 12)))(
         else for (const group of ['g', 'h'] as const) work(group, draw(10) === 0 ? 800 : 50);
       });
       const read = new Set<number>();
-      for (let offset = queue.minOffset; offset < queue.nextOffset; ) {
+      for (let offset = queue.minOffset; offset < queue.nextOffset;) {
         const id = broker.pull(session, { topic: 'jobs', queueId: 0, offset });
         await disks.settle();
         const { batches, nextOffset } = session.answers.get(id) as PullResponse;

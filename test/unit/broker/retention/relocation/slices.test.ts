@@ -78,7 +78,7 @@ class Jobs extends SmallDisks {
   async pullAll(topic = 'jobs'): Promise<number[]> {
     const queue = this.state.topics.named(topic)?.queues[0] as QueueState;
     const jobs: number[] = [];
-    for (let offset = queue.minOffset; offset < queue.nextOffset; ) {
+    for (let offset = queue.minOffset; offset < queue.nextOffset;) {
       const id = this.broker.pull(this.session, { topic, queueId: 0, offset, maxMessages: 4_096, series: true });
       await this.settle();
       const { batches, nextOffset } = this.session.answers.get(id) as PullResponse;
