@@ -59,7 +59,7 @@ export class PageAnswers {
    * @param silent broker groups that are not asked again
    */
   async disagreements(silent: Pages[PageName]['failed']): Promise<readonly Disagreement[]> {
-    const port = this.#session.groups();
+    const { port } = this.#session;
     const names = (await port.brokerNames()).filter((name) => !silent.some(({ brokerName }) => brokerName === name));
     const { disagreements, failed } = await findDisagreements(port, names);
     for (const { brokerName, error } of failed)

@@ -42,7 +42,7 @@ async function set(context: Context, policy: Choice, flags: PolicyFlags): Promis
   using session = await AdminSession.open(context, flags);
   // `default` removes the policy of a topic, which may be deleted.
   if (topic !== ALL_TOPICS && policy !== 'default') await refuseMistyped(context, flags, 'topic', topic);
-  const { done, failed } = await setBacklogPolicy(session.groups(), topic, policy).catch(rethrowAsUsage);
+  const { done, failed } = await setBacklogPolicy(session.port, topic, policy).catch(rethrowAsUsage);
   if (flags.json) writeJson(context, { topic, policy, done, failed: failedGroups(failed) });
   else write(context, `backlog of ${topic === ALL_TOPICS ? 'all topics' : topic}: ${policy} at ${listed(done)}\n`);
   endWith(context, failed);
@@ -50,7 +50,7 @@ async function set(context: Context, policy: Choice, flags: PolicyFlags): Promis
 
 async function show(context: Context, flags: PolicyFlags): Promise<void> {
   using session = await AdminSession.open(context, flags);
-  const { brokerGroups, failed } = await backlogPolicies(session.groups());
+  const { brokerGroups, failed } = await backlogPolicies(session.port);
   const rows = brokerGroups.flatMap(({ brokerName, general = 'drop', policies }) => {
     const own = new Map(policies.map(({ topic, policy }) => [topic, policy]));
     const topics = flags.topic === undefined ? new Set([ALL_TOPICS, ...own.keys()]) : [flags.topic];
@@ -64,7 +64,7 @@ async function show(context: Context, flags: PolicyFlags): Promise<void> {
 
 async function listDrops(context: Context, flags: ClientFlags): Promise<void> {
   using session = await AdminSession.open(context, flags);
-  const found = await drops(session.groups());
+  const found = await drops(session.port);
   const cells = found.drops.map((one) => [
     one.group,
     one.topic,
@@ -80,7 +80,7 @@ async function listDrops(context: Context, flags: ClientFlags): Promise<void> {
 
 async function clear(context: Context, group: string, flags: ClientFlags): Promise<void> {
   using session = await AdminSession.open(context, flags);
-  const { done, failed } = await clearDrops(session.groups(), group);
+  const { done, failed } = await clearDrops(session.port, group);
   if (!isOfTopic(group)) await warnIfMistyped(context, flags, 'consumer group', group);
   if (flags.json) writeJson(context, { group, done, failed: failedGroups(failed) });
   else write(context, `drops of ${group}: cleared at ${listed(done)}\n`);

@@ -3,11 +3,10 @@ import { type User, withPermissions } from '../../client/admin/user-records.ts';
 import {
   entryOf,
   type PermissionEntry,
-  type UserAdmin,
+  UserAdmin,
   type UserChange,
   type UserOutcome,
   userNotFound,
-  usersOf,
 } from '../../client/admin/users.ts';
 import type { Action } from '../../protocol/access/actions.ts';
 import {
@@ -252,7 +251,7 @@ async function remove(context: Context, name: string, flags: ClientFlags): Promi
 
 async function asked<T>(context: Context, flags: ClientFlags, ask: (users: UserAdmin) => Promise<T>): Promise<T> {
   using session = await AdminSession.open(context, flags);
-  return await ask(usersOf(session.core, session.groups())).catch(rethrowAsUsage);
+  return await ask(new UserAdmin(session.port)).catch(rethrowAsUsage);
 }
 
 /** @param password a generated one: this is the only time that it is shown */

@@ -1,13 +1,13 @@
-import type { GroupPort } from '../../client/admin/every-group.ts';
-import { type TopicAdmin, topicsOf } from '../../client/admin/topics/topic-admin.ts';
+import type { GroupRequest } from '../../client/admin/group-port.ts';
+import { TopicAdmin } from '../../client/admin/topics/topic-admin.ts';
 import { LedgerError } from '../../protocol/errors.ts';
-import { Op, type RequestOp } from '../../protocol/operations.ts';
+import { Op } from '../../protocol/operations.ts';
 import { CommandError, type Context, Exit } from '../context.ts';
 import { note } from '../output/output.ts';
 import { interruptible } from '../process/signals.ts';
 import type { AdminSession } from './admin-session.ts';
 
-const finishesParcel = (op: RequestOp, body: object): boolean =>
+const finishesParcel = ({ op, body }: GroupRequest): boolean =>
   op === Op.moveJobsIn || (op === Op.moveJobsOut && !('pack' in body));
 
 /**
@@ -23,14 +23,13 @@ export function changeInterruptibly<T>(
     signal.addEventListener('abort', () =>
       note(context, 'stopping when no delayed jobs are on their way; the command must be repeated'),
     );
-    const port = session.groups();
-    const askLeader: GroupPort['askLeader'] = async (brokerName, op, body, ...rest) => {
-      if (signal.aborted && !finishesParcel(op, body)) throw new LedgerError('CLOSED');
-      return await port.askLeader(brokerName, op, body, ...rest);
-    };
+    const port = session.port.through(async (request, send) => {
+      if (signal.aborted && !finishesParcel(request)) throw new LedgerError('CLOSED');
+      return await send(request);
+    });
 
     try {
-      const result = await change(topicsOf(session.core, { ...port, askLeader }));
+      const result = await change(new TopicAdmin(port));
       if (!signal.aborted) return result;
     } catch (error) {
       if (!(signal.aborted && error instanceof LedgerError && error.code === 'CLOSED')) throw error;

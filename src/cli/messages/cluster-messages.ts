@@ -1,4 +1,4 @@
-import { ADMIN_TIMEOUT_MS } from '../../client/admin/every-group.ts';
+import { ADMIN_TIMEOUT_MS } from '../../client/admin/group-port.ts';
 import { type MessageFilter, pullFilter } from '../../client/consuming/message-filter.ts';
 import { ReceivedBatch } from '../../client/message.ts';
 import type { MessageQueue } from '../../client/message-queue.ts';

@@ -1,5 +1,4 @@
 import { counted } from '../../base/counted.ts';
-import { askAll, type FailedGroup } from '../../client/admin/every-group.ts';
 import { checkTopicName } from '../../protocol/names.ts';
 import { Op } from '../../protocol/operations.ts';
 import { GapError } from '../../reader/log-replay.ts';
@@ -72,20 +71,16 @@ async function fromCluster(context: Context, topic: string, work: string, flags:
 
 /** @param only null: all broker groups @returns null if the topic has no delayed messages */
 async function findDelayed(session: AdminSession, topic: string, only: string | null): Promise<string | null> {
-  const port = session.groups();
-  const brokerNames = only === null ? await port.brokerNames(topic).catch(() => []) : [only];
-  const { answers, failed } = await askAll(brokerNames, (name) =>
-    port.askLeader(name, Op.delayCount, { topic }, COUNT_MS),
-  );
+  const brokerNames = only === null ? await session.port.brokerNames(topic).catch(() => []) : [only];
+  const port = session.port.only(brokerNames).within(COUNT_MS);
+  const { answers, failed } = await port.all(Op.delayCount, { topic }, { absent: 'TOPIC_NOT_FOUND' });
 
-  const counts = answers.map(({ body: reply }) => reply.body);
-  const isComplete = counts.length > 0 && counts.every((count) => count.isComplete) && failed.every(isWithoutTopic);
+  const counts = answers.map(({ body }) => body);
+  const isComplete = counts.length > 0 && counts.every((count) => count.isComplete) && failed.length === 0;
   if (!isComplete) return `${topic} may have delayed messages`;
   const messages = counts.reduce((sum, count) => sum + count.messages, 0);
   return messages === 0 ? null : `${topic} also has ${counted(messages, 'delayed message')}`;
 }
-
-const isWithoutTopic = ({ error }: FailedGroup): boolean => error.code === 'TOPIC_NOT_FOUND';
 
 function noteDelayed(context: Context, topic: string, found: string): void {
   const remedy = `\`${programName(context)} log salvage --topic ${topic}\` reads them from a stopped replica or an archive`;

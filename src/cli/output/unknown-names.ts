@@ -13,15 +13,23 @@ const TIMEOUT_MS = 2_000;
 
 export type NameKind = 'topic' | 'consumer group';
 
-/** The names at all broker groups. @throws LedgerError if one of them does not answer */
-async function namesOf(session: AdminSession, kind: NameKind): Promise<string[]> {
-  const { askLeader } = session.groups();
-  const lists = session.brokers.map(async ({ brokerName }) =>
-    kind === 'topic'
-      ? (await askLeader(brokerName, Op.topicList, { topics: [] }, TIMEOUT_MS)).body.topics.map(({ topic }) => topic)
-      : (await askLeader(brokerName, Op.groupList, {}, TIMEOUT_MS)).body.groups.map(({ group }) => group),
-  );
-  return (await Promise.all(lists)).flat();
+/**
+ * The names at all broker groups, or at the first one that has the wanted name: an outage of another must not delay the
+ * command then.
+ * @throws LedgerError if a broker group does not answer before that
+ */
+function namesOf(session: AdminSession, kind: NameKind, wanted: string): Promise<string[]> {
+  const port = session.port.within(TIMEOUT_MS);
+  const found = Promise.withResolvers<string[]>();
+  const lists = session.brokers.map(async ({ brokerName }) => {
+    const names =
+      kind === 'topic'
+        ? (await port.ask(brokerName, Op.topicList, { topics: [] })).topics.map(({ topic }) => topic)
+        : (await port.ask(brokerName, Op.groupList, {})).groups.map(({ group }) => group);
+    if (names.includes(wanted)) found.resolve(names);
+    return names;
+  });
+  return Promise.race([found.promise, Promise.all(lists).then((all) => all.flat())]);
 }
 
 /**
@@ -36,7 +44,7 @@ async function lookUp(
 ): Promise<{ meant: string | null } | null> {
   try {
     using session = await AdminSession.open(context, flags);
-    const names = await namesOf(session, kind);
+    const names = await namesOf(session, kind, name);
     return names.includes(name) ? null : { meant: nearestName(name, names) };
   } catch {
     return null;

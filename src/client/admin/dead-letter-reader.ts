@@ -2,15 +2,12 @@ import { LedgerError } from '../../protocol/errors.ts';
 import { dlqTopicOf } from '../../protocol/names.ts';
 import { MAX_LISTED_JOBS } from '../../protocol/operations/job-lists.ts';
 import { Op, type ResponseBody } from '../../protocol/operations.ts';
-import type { ClientCore } from '../client-core.ts';
 import { ReceivedBatch, type ReceivedMessage } from '../message.ts';
 import type { DeadLetter, DeadLetterPlace } from './dead-letter.ts';
-import { groupsOf } from './every-group.ts';
+import type { GroupPort } from './group-port.ts';
 import { BULK_PAGE, oldestFirst } from './letter-pages.ts';
 import { PULL_BYTES, pullBatches } from './pull-batches.ts';
 
-/** Long enough for an election to complete. */
-export const TIMEOUT_MS = 15_000;
 export const PAGE_DEAD_LETTERS = 100;
 
 type Mark = ResponseBody<'deadLetterMarks'>['marks'][number];
@@ -44,13 +41,13 @@ interface Reading {
 
 /** Reads the dead letters of a consumer group from its broker groups, and joins them with their marks and reasons. */
 export class DeadLetterReader {
-  readonly #core: ClientCore;
+  readonly #port: GroupPort;
   readonly #group: string;
   readonly #topic: string | undefined;
 
   /** @param topic read only from the broker groups of this topic */
-  constructor(core: ClientCore, group: string, topic: string | undefined) {
-    this.#core = core;
+  constructor(port: GroupPort, group: string, topic: string | undefined) {
+    this.#port = port;
     this.#group = group;
     this.#topic = topic;
   }
@@ -91,10 +88,8 @@ export class DeadLetterReader {
       limit: MAX_LISTED_JOBS,
       after: [],
     } as const;
-    const reply = await this.#core.askLeader(brokerName, Op.jobList, request, TIMEOUT_MS).catch(() => null);
-    return reply === null || reply.body.next !== undefined
-      ? null
-      : reply.body.jobs.map(({ offset = 0 }) => offset).reverse();
+    const page = await this.#port.ask(brokerName, Op.jobList, request).catch(() => null);
+    return page === null || page.next !== undefined ? null : page.jobs.map(({ offset = 0 }) => offset).reverse();
   }
 
   /** The letters that one read finds from this place on, up to 100. */
@@ -107,7 +102,7 @@ export class DeadLetterReader {
   }
 
   async allRanges(): Promise<{ brokerName: string; offset: number; end: number }[]> {
-    return this.ranges(await groupsOf(this.#core, TIMEOUT_MS).brokerNames(this.#topic));
+    return this.ranges(await this.#port.brokerNames(this.#topic));
   }
 
   /** Offsets of the current dead letters in each broker group, starting at `from`. */
@@ -129,10 +124,10 @@ export class DeadLetterReader {
     return ranges.filter(({ offset, end }) => offset < end);
   }
 
-  async range(brokerName: string, timeoutMs = TIMEOUT_MS): Promise<{ offset: number; end: number }> {
+  async range(brokerName: string): Promise<{ offset: number; end: number }> {
     try {
       const request = { topic: dlqTopicOf(this.#group), queueId: 0, timeMs: 0 };
-      const { minOffset, maxOffset } = (await this.#core.askLeader(brokerName, Op.queueRange, request, timeoutMs)).body;
+      const { minOffset, maxOffset } = await this.#port.ask(brokerName, Op.queueRange, request);
       return { offset: minOffset, end: maxOffset };
     } catch (error) {
       // This broker group has never had a dead letter of the consumer group.
@@ -146,7 +141,7 @@ export class DeadLetterReader {
     if (offset >= minOffset) return offset;
 
     const request = { topic: dlqTopicOf(this.#group), queueId: 0, timeMs: 0, offset };
-    return (await this.#core.askLeader(brokerName, Op.queueRange, request, TIMEOUT_MS)).body.offset ?? offset;
+    return (await this.#port.ask(brokerName, Op.queueRange, request)).offset ?? offset;
   }
 
   async at(place: DeadLetterPlace): Promise<DeadLetter | null> {
@@ -161,12 +156,7 @@ export class DeadLetterReader {
 
   async #isStored({ brokerName, offset }: DeadLetterPlace): Promise<boolean> {
     try {
-      await this.#core.askLeader(
-        brokerName,
-        Op.messageGet,
-        { id: '', topic: dlqTopicOf(this.#group), queueId: 0, offset },
-        TIMEOUT_MS,
-      );
+      await this.#port.ask(brokerName, Op.messageGet, { id: '', topic: dlqTopicOf(this.#group), queueId: 0, offset });
       return true;
     } catch (error) {
       if (error instanceof LedgerError && ['OFFSET_OUT_OF_RANGE', 'MESSAGE_NOT_FOUND'].includes(error.code))
@@ -206,7 +196,7 @@ export class DeadLetterReader {
 
   async #pull(brokerName: string, offset: number, maxMessages: number): Promise<Pulled> {
     const queue = { topic: dlqTopicOf(this.#group), brokerName, queueId: 0 };
-    const { batches, minOffset, nextOffset } = await pullBatches(this.#core, queue, offset, maxMessages, TIMEOUT_MS);
+    const { batches, minOffset, nextOffset } = await pullBatches(this.#port, queue, offset, maxMessages);
     const messages: ReceivedMessage[] = [];
     let openedBytes = 0;
     let count = 0;
@@ -232,11 +222,7 @@ export class DeadLetterReader {
       to: last.offset + 1,
       ...(withoutReasons && { withoutReasons }),
     };
-    const {
-      marks,
-      reasons = [],
-      deletedBefore = 0,
-    } = (await this.#core.askLeader(brokerName, Op.deadLetterMarks, request, TIMEOUT_MS)).body;
+    const { marks, reasons = [], deletedBefore = 0 } = await this.#port.ask(brokerName, Op.deadLetterMarks, request);
     return {
       marks: new Map(marks.map((mark) => [mark.offset, mark])),
       reasons: new Map(reasons.map((reason) => [reason.offset, reason])),

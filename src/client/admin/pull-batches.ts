@@ -1,7 +1,7 @@
 import { Op } from '../../protocol/operations.ts';
 import type { PulledReference } from '../../protocol/pulled-batch.ts';
-import type { ClientCore } from '../client-core.ts';
 import type { MessageQueue } from '../message-queue.ts';
+import type { GroupPort } from './group-port.ts';
 
 export const PULL_BYTES = 1024 * 1024;
 
@@ -21,15 +21,14 @@ interface PulledBatches {
 
 /** Reads from a queue's leader, without a group and without waiting. */
 export async function pullBatches(
-  core: ClientCore,
+  port: GroupPort,
   { topic, brokerName, queueId }: MessageQueue,
   offset: number,
   maxMessages: number,
-  timeoutMs: number,
 ): Promise<PulledBatches> {
   const bounds = { offset, maxBytes: PULL_BYTES, maxMessages, waitMs: 0 };
   const request = { topic, queueId, ...bounds, group: '', member: '', epoch: 0, tagHashes: [] };
-  const { body, raw } = await core.askLeader(brokerName, Op.pull, request, timeoutMs);
+  const { body, raw } = await port.askLeader(brokerName, Op.pull, request);
 
   let end = 0;
   const batches = body.batches.map(({ baseOffset, logTimeMs, sizeBytes, reference = null }) => {

@@ -4,6 +4,7 @@ import { Op } from '../../protocol/operations.ts';
 import { batchFirstSequence, batchProducerEpoch, batchProducerId } from '../../protocol/record-batch.ts';
 import type { ClientCore } from '../client-core.ts';
 import type { MessageQueue } from '../message-queue.ts';
+import { GroupPort } from './group-port.ts';
 import { pullBatches } from './pull-batches.ts';
 
 const PULLED_MESSAGES = 4_096;
@@ -28,10 +29,11 @@ export async function offsetsOfCopies(
   { queue, from, producerId, epoch }: CopySearch,
   timeoutMs: number,
 ): Promise<Map<number, number>> {
+  const port = new GroupPort(core, timeoutMs);
   const offsets = new Map<number, number>();
   try {
     for (let offset = from, end = await endOf(core, queue, timeoutMs); offset < end;) {
-      const { batches, nextOffset } = await pullBatches(core, queue, offset, PULLED_MESSAGES, timeoutMs);
+      const { batches, nextOffset } = await pullBatches(port, queue, offset, PULLED_MESSAGES);
       if (nextOffset <= offset) throw new LedgerError('OFFSET_OUT_OF_RANGE', `it ends before offset ${end}`);
 
       for (const { bytes, baseOffset, reference } of batches) {

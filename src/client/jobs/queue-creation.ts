@@ -3,7 +3,7 @@ import { openPlaces } from '../../protocol/open-places.ts';
 import type { TopicRoute } from '../../protocol/operations/routes.ts';
 import { Op } from '../../protocol/operations.ts';
 import { MAX_PRIORITIES, MIN_PRIORITIES } from '../../protocol/priorities.ts';
-import { ADMIN_TIMEOUT_MS } from '../admin/every-group.ts';
+import { ADMIN_TIMEOUT_MS } from '../admin/group-port.ts';
 import { assertApplied, topicsOf } from '../admin/topics/topic-admin.ts';
 import { DEFAULT_TOPIC, fixedPrioritiesText } from '../admin/topics/topic-plan.ts';
 import { routedGroups } from '../admin/topics/topic-route.ts';

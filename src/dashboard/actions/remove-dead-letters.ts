@@ -1,9 +1,8 @@
-import { askAll } from '../../client/admin/every-group.ts';
 import { errorCodeOf, LedgerError } from '../../protocol/errors.ts';
 import { MAX_SENT_BACK } from '../../protocol/operations/retries.ts';
 import { Op } from '../../protocol/operations.ts';
 import type { Actions, RemovalResult } from '../api/actions.ts';
-import { ACTION_MS, ANSWER_MS } from '../cluster.ts';
+import { ANSWER_MS, actionPort } from '../cluster.ts';
 import { badRequest, failedGroups } from '../refusal.ts';
 import { findDeadLetters } from '../search/find-dead-letters.ts';
 import type { Sources } from '../sources.ts';
@@ -33,9 +32,10 @@ export async function removeDead(
   const byGroup = Map.groupBy(letters, ({ brokerName }) => brokerName);
   let removed = 0;
 
-  const { failed } = await askAll([...byGroup.keys()], async (brokerName) => {
+  const port = actionPort(cluster);
+  const { failed } = await port.only(byGroup.keys()).each(async (brokerName) => {
     const offsets = byGroup.get(brokerName)?.map(({ offset }) => offset) ?? [];
-    const { errors } = (await cluster.askLeader(brokerName, Op.deadLetterRemove, { group, offsets }, ACTION_MS)).body;
+    const { errors } = await port.ask(brokerName, Op.deadLetterRemove, { group, offsets });
     removed += errors.filter((error) => error === 0).length;
     const refusal = errors.find((error) => error !== 0 && errorCodeOf(error) !== 'MESSAGE_NOT_FOUND');
     const remedy = `\`ledgermq dlq purge ${group}\` deletes all of them`;

@@ -69,7 +69,7 @@ export async function overviewPage(sources: Sources, query?: Query): Promise<Ove
   const all = [...groups.value.groups.values()];
   const [{ retries, deaths }, history] = await Promise.all([
     recentFailures(cluster, all),
-    askHistory(cluster, {}),
+    askHistory(cluster.port, {}),
     backlogs.refresh(all),
   ]);
   const sends = sendsOf(history.answers);

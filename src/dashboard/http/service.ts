@@ -122,7 +122,7 @@ export class PageService {
  */
 async function isLockedOut({ cluster }: Sources, { failed }: PageBase): Promise<boolean> {
   if (!failed.some(({ code }) => code === 'AUTHENTICATION_FAILED')) return false;
-  const names = await cluster.brokerNames();
+  const names = await cluster.port.brokerNames();
   return names.every((name) =>
     failed.some(({ brokerName, code }) => brokerName === name && code === 'AUTHENTICATION_FAILED'),
   );

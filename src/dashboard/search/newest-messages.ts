@@ -1,5 +1,6 @@
 import { counted } from '../../base/counted.ts';
-import { askAll, type FailedGroup } from '../../client/admin/every-group.ts';
+import type { FailedGroup } from '../../client/admin/every-group.ts';
+import type { GroupPort } from '../../client/admin/group-port.ts';
 import type { ReceivedMessage } from '../../client/message.ts';
 import type { MessageQueue } from '../../client/message-queue.ts';
 import type { Cluster } from '../cluster.ts';
@@ -58,7 +59,11 @@ export async function newestMessages(
     );
 
   const tails: Tail[] = [];
-  const failed = await visit(queues, async (queue) => void tails.push(await tailOf(cluster, queue, untilMs, after)));
+  const failed = await visit(
+    cluster.port,
+    queues,
+    async (queue) => void tails.push(await tailOf(cluster, queue, untilMs, after)),
+  );
   const { messages, lost } = await readNewest(cluster, without(tails, failed));
 
   const last = messages.at(-1);
@@ -106,17 +111,18 @@ async function readNewest(
     const wanted = hasReadEnough ? open.filter(({ oldest }) => oldest === null) : open;
     if (wanted.length === 0)
       return { messages: messages.filter((message) => !open.some((tail) => tail.mayHaveBefore(message))), lost };
-    lost.push(...(await visit(wanted, extend)));
+    lost.push(...(await visit(cluster.port, wanted, extend)));
   }
 }
 
 /** @returns the broker groups that failed; their further queues are left out */
 async function visit<T extends Pick<QueueName, 'brokerName'>>(
+  port: GroupPort,
   queues: readonly T[],
   work: (queue: T) => Promise<void>,
 ): Promise<readonly FailedGroup[]> {
   const byGroup = Map.groupBy(queues, ({ brokerName }) => brokerName);
-  const { failed } = await askAll([...byGroup.keys()], async (brokerName) => {
+  const { failed } = await port.only(byGroup.keys()).each(async (brokerName) => {
     const own = byGroup.get(brokerName) ?? [];
     for (let at = 0; at < own.length; at += PARALLEL_QUEUES)
       await Promise.all(own.slice(at, at + PARALLEL_QUEUES).map(work));

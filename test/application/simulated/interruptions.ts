@@ -1,5 +1,5 @@
-import { type GroupPort, groupsOf } from '../../../src/client/admin/every-group.ts';
-import { type TopicAdmin, topicsOf } from '../../../src/client/admin/topics/topic-admin.ts';
+import { GroupPort } from '../../../src/client/admin/group-port.ts';
+import { TopicAdmin } from '../../../src/client/admin/topics/topic-admin.ts';
 import { openCore } from '../../../src/client/open-core.ts';
 import { LedgerError } from '../../../src/index.ts';
 import type { Io } from '../../../src/io/io.ts';
@@ -56,7 +56,7 @@ export class Interruptions {
       isOver = true;
       ended.resolve(how);
     };
-    const groups = watched(groupsOf(core), async (step, brokerName, ask) => {
+    const groups = watched(new GroupPort(core), async (step, brokerName, ask) => {
       if (!this.#steps.has(step) && !random.chance(this.#killChance)) this.#steps.add(step);
       if (this.#steps.has(step)) return ask();
       // The command would pass its other steps while the last victim is down.
@@ -68,7 +68,7 @@ export class Interruptions {
       return (await Promise.all([ask(), core.sleep(2 * REQUEST_MS)]))[0];
     });
 
-    command(topicsOf(core, groups), groups).then(() => end('done'), end);
+    command(new TopicAdmin(groups), groups).then(() => end('done'), end);
     const how = await ended.promise;
     production.sites.kill(HOST);
     await interruption;
@@ -99,14 +99,11 @@ function watched(
   atStep: <T>(step: string, brokerName: string, ask: () => Promise<T>) => Promise<T>,
 ): GroupPort {
   let last: RequestOp = Op.hello;
-  return {
-    ...groups,
-    askLeader(brokerName, op, ...rest) {
-      const ask = () => groups.askLeader(brokerName, op, ...rest);
-      if (operationOf(op)?.answeredBy !== 'leader' && !CARRYING.includes(op)) return ask();
-      const step = `${NAMES.get(op)} after ${NAMES.get(last)}`;
-      last = op;
-      return atStep(step, brokerName, ask);
-    },
-  };
+  return groups.through((request, send) => {
+    const { brokerName, op } = request;
+    if (operationOf(op)?.answeredBy !== 'leader' && !CARRYING.includes(op)) return send(request);
+    const step = `${NAMES.get(op)} after ${NAMES.get(last)}`;
+    last = op;
+    return atStep(step, brokerName, () => send(request));
+  });
 }

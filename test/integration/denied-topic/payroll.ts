@@ -1,8 +1,8 @@
 /** Puts a marked message, or a marked note, into each place where the data of a topic can rest. */
 import { randomBytes } from 'node:crypto';
 import { expect } from 'vitest';
-import { groupsOf } from '../../../src/client/admin/every-group.ts';
-import { TopicAdmin, topicPortOf } from '../../../src/client/admin/topics/topic-admin.ts';
+import { GroupPort } from '../../../src/client/admin/group-port.ts';
+import { TopicAdmin } from '../../../src/client/admin/topics/topic-admin.ts';
 import type { ClientCore } from '../../../src/client/client-core.ts';
 import {
   type LedgerClient,
@@ -205,14 +205,12 @@ export class Payroll {
    * in neither.
    */
   async #moving(): Promise<void> {
-    const port = topicPortOf(this.#admin, groupsOf(this.#admin));
-    const interrupted: typeof port = {
-      ...port,
-      askLeader: (brokerName, op, body, timeoutMs, sent) =>
-        op === Op.moveJobsIn && sent !== undefined
-          ? Promise.reject(new LedgerError('CLOSED', 'the command was killed'))
-          : port.askLeader(brokerName, op, body, timeoutMs, sent),
-    };
+    const port = new GroupPort(this.#admin);
+    const interrupted = port.through((request, send) =>
+      request.op === Op.moveJobsIn && request.sent !== undefined
+        ? Promise.reject(new LedgerError('CLOSED', 'the command was killed'))
+        : send(request),
+    );
 
     await this.#add('movedJob', { delayMs: HOUR_MS }, MOVED);
     await new TopicAdmin(port).move(MOVED, 'b');

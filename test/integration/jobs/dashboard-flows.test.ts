@@ -1,6 +1,7 @@
 import { expect, test, vi } from 'vitest';
 import { StateLimits } from '../../../src/broker/limits.ts';
 import { NO_METRICS } from '../../../src/broker/ports.ts';
+import type { Interceptor } from '../../../src/client/admin/group-port.ts';
 import { openCore } from '../../../src/client/open-core.ts';
 import { answerAction, answerPage } from '../../../src/dashboard/answers/dispatch.ts';
 import { partsPage } from '../../../src/dashboard/answers/parts.ts';
@@ -9,7 +10,7 @@ import { groupNow } from '../../../src/dashboard/diagnosis/group-state.ts';
 import { type Sources, sourcesOf } from '../../../src/dashboard/sources.ts';
 import { NonRetryableError } from '../../../src/index.ts';
 import { Op } from '../../../src/protocol/operations.ts';
-import { query } from '../../unit/dashboard/fake-cluster.ts';
+import { intercepted, query } from '../../unit/dashboard/fake-cluster.ts';
 import { type Cluster, simulate } from './cluster.ts';
 
 const HOUR_MS = 3_600_000;
@@ -51,11 +52,11 @@ test('among 10,000 parts, few requests find the failed ones, also behind one tha
     await cluster.sleep(20_000);
 
     let requests = 0;
-    const askLeader: Sources['cluster']['askLeader'] = (...request) => {
+    const intercept: Interceptor = (request, send) => {
       requests++;
-      return sources.cluster.askLeader(...request);
+      return send(request);
     };
-    const { rows, ...page } = await partsPage(sourcesOf({ ...sources.cluster, askLeader }), query(job));
+    const { rows, ...page } = await partsPage(sourcesOf(intercepted(sources.cluster, intercept)), query(job));
     expect(page).toMatchObject({ total: 10_000, pages: 1_000, isComplete: true });
     expect(rows.slice(0, 5)).toMatchObject([
       {
@@ -85,13 +86,13 @@ test('a part is unknown if its topic may not be read, or its broker group is dow
       rows: [{ number: 11, state: 'waiting' }],
     });
 
-    const askLeader: Sources['cluster']['askLeader'] = async (brokerName, op, body, timeoutMs) => {
-      const reply = await sources.cluster.askLeader(brokerName, op, body, timeoutMs);
-      if (op === Op.topicReadable)
-        Object.assign(reply.body, { isReadable: (body as { topic: string }).topic === 'mails' });
+    const intercept: Interceptor = async (request, send) => {
+      const reply = await send(request);
+      if (request.op === Op.topicReadable)
+        Object.assign(reply.body, { isReadable: (request.body as { topic: string }).topic === 'mails' });
       return reply;
     };
-    expect(await partsPage(sourcesOf({ ...sources.cluster, askLeader }), last)).toMatchObject(
+    expect(await partsPage(sourcesOf(intercepted(sources.cluster, intercept)), last)).toMatchObject(
       unknown(/permission Sub/),
     );
     const anonymous = sourcesOf(sources.cluster, { user: null, isReadOnly: true });

@@ -1,10 +1,9 @@
 import { expect, test } from 'vitest';
-import { groupsOf } from '../../../src/client/admin/every-group.ts';
+import { GroupPort } from '../../../src/client/admin/group-port.ts';
 import { giveUp, isApplied, removeLostGroup, takeBack } from '../../../src/client/admin/topics/lost-group.ts';
-import { assertApplied, topicPortOf, topicsOf } from '../../../src/client/admin/topics/topic-admin.ts';
+import { assertApplied, topicsOf } from '../../../src/client/admin/topics/topic-admin.ts';
 import { LedgerClient } from '../../../src/client/ledger-client.ts';
 import { openCore } from '../../../src/client/open-core.ts';
-import type { Cluster as DashboardCluster } from '../../../src/dashboard/cluster.ts';
 import { readDiagnosis } from '../../../src/dashboard/diagnosis/diagnosis.ts';
 import { returnedGroupFindings } from '../../../src/dashboard/diagnosis/findings.ts';
 import { Op } from '../../../src/protocol/operations.ts';
@@ -13,7 +12,7 @@ import { type Cluster, simulate } from './cluster.ts';
 const GROUPS = ['a', 'b', 'c'];
 
 const at = ({ options }: Cluster, brokerName: string) => ({ ...options, endpoints: [`ws://${brokerName}:7460`] });
-const portAt = (cluster: Cluster, brokerName: string) => groupsOf(openCore(at(cluster, brokerName), 'test'));
+const portAt = (cluster: Cluster, brokerName: string) => new GroupPort(openCore(at(cluster, brokerName), 'test'));
 
 /** `b` has the job queue `mails` with one job, and is given up. */
 async function loseGroup(cluster: Cluster) {
@@ -29,7 +28,7 @@ async function loseGroup(cluster: Cluster) {
 
 async function removeGroup(cluster: Cluster) {
   const core = openCore(at(cluster, 'a'), 'test');
-  const port = topicPortOf(core, groupsOf(core));
+  const port = new GroupPort(core);
   expect((await removeLostGroup(port, 'b', ['a', 'c'])).outcomes.every(isApplied)).toBe(true);
   expect(await giveUp(port, 'b', ['a', 'c'])).toEqual([]);
 }
@@ -63,7 +62,7 @@ test.each(['at once', 'after a restart of the others', 'with an empty disk'])(
       await old.jobs('mails').idle();
       expect(ran.toSorted((x, y) => x.localeCompare(y))).toEqual(GROUPS);
 
-      const diagnosis = await readDiagnosis(portAt(cluster, 'a') as unknown as DashboardCluster);
+      const diagnosis = await readDiagnosis(portAt(cluster, 'a'));
       expect(returnedGroupFindings(diagnosis)).toMatchObject([{ kind: 'givenUpGroupRuns', object: 'b' }]);
     }),
 );
@@ -98,7 +97,7 @@ test('a given-up broker group that is taken back has its messages, and stays in 
     await cluster.sleep(30_000);
 
     const core = openCore(at(cluster, 'a'), 'test');
-    await takeBack(groupsOf(core), 'b');
+    await takeBack(new GroupPort(core), 'b');
     await topicsOf(core).open('b');
     assertApplied(await topicsOf(core).update('mails', { queues: 8 }, ['b']));
     await restart(cluster, ...GROUPS);

@@ -1,7 +1,8 @@
 import { describe, expect, test, vi } from 'vitest';
-import { groupsOf } from '../../../src/client/admin/every-group.ts';
+import type { Interceptor } from '../../../src/client/admin/group-port.ts';
+import { GroupPort } from '../../../src/client/admin/group-port.ts';
 import { isApplied, removeLostGroup, giveUp as storeGivenUp } from '../../../src/client/admin/topics/lost-group.ts';
-import { assertApplied, topicPortOf, topicsOf } from '../../../src/client/admin/topics/topic-admin.ts';
+import { assertApplied, topicsOf } from '../../../src/client/admin/topics/topic-admin.ts';
 import { mergeTopics } from '../../../src/client/admin/topics/topic-merge.ts';
 import { DEFAULT_TOPIC, type NewTopic, planCreate } from '../../../src/client/admin/topics/topic-plan.ts';
 import { LedgerClient } from '../../../src/client/ledger-client.ts';
@@ -19,7 +20,7 @@ const coreOf = (cluster: Cluster) => openCore(cluster.options, 'test');
 
 function portOf(cluster: Cluster) {
   const core = coreOf(cluster);
-  return topicPortOf(core, groupsOf(core));
+  return new GroupPort(core);
 }
 
 /** Does not look for the name first. Clients of earlier releases do, but only in the broker groups that answer. */
@@ -378,11 +379,11 @@ describe('a job queue that was created twice', () => {
       await hideOneJob(cluster);
       await restartOnly(cluster, ...GROUPS);
       const port = portOf(cluster);
-      const askLeader: typeof port.askLeader = (brokerName, op, ...rest) => {
-        if (op === Op.topicPut) cluster.kill('c');
-        return port.askLeader(brokerName, op, ...rest);
+      const intercept: Interceptor = (request, send) => {
+        if (request.op === Op.topicPut) cluster.kill('c');
+        return send(request);
       };
-      await expect(mergeTopics({ ...port, askLeader }, 'mails').then(assertApplied)).rejects.toThrow();
+      await expect(mergeTopics(port.through(intercept), 'mails').then(assertApplied)).rejects.toThrow();
       await updateOnlyIn(cluster, 'c');
 
       await restartOnly(cluster, ...GROUPS);
@@ -399,11 +400,11 @@ describe('a job queue that was created twice', () => {
       const queue = cluster.client().jobs('mails');
       await queue.work((job) => void ran.push(job.text()));
       const port = portOf(cluster);
-      const askLeader: typeof port.askLeader = (brokerName, op, ...rest) =>
-        op === Op.topicPut && brokerName === 'b'
+      const intercept: Interceptor = (request, send) =>
+        request.op === Op.topicPut && request.brokerName === 'b'
           ? Promise.reject(new Error('interrupted'))
-          : port.askLeader(brokerName, op, ...rest);
-      await expect(mergeTopics({ ...port, askLeader }, 'mails')).rejects.toThrow('interrupted');
+          : send(request);
+      await expect(mergeTopics(port.through(intercept), 'mails')).rejects.toThrow('interrupted');
       await cluster.sleep(5_000);
       for (let i = 0; i < 30; i++) await queue.add(`${i}`, { orderingKey: `${i}` });
 
@@ -441,11 +442,12 @@ describe('a job queue that was created twice', () => {
       await add('paid');
 
       const port = portOf(cluster);
-      const askLeader: typeof port.askLeader = async (brokerName, op, ...rest) => {
-        if (op === Op.topicSeal && brokerName === 'a') await cluster.sleep(40_000).then(() => add('shipped'));
-        return port.askLeader(brokerName, op, ...rest);
+      const intercept: Interceptor = async (request, send) => {
+        if (request.op === Op.topicSeal && request.brokerName === 'a')
+          await cluster.sleep(40_000).then(() => add('shipped'));
+        return send(request);
       };
-      assertApplied(await mergeTopics({ ...port, askLeader }, 'mails'));
+      assertApplied(await mergeTopics(port.through(intercept), 'mails'));
 
       const ran: string[] = [];
       const handler: JobHandler = async (job) => {

@@ -1,20 +1,21 @@
 import { expect, test } from 'vitest';
-import { type GroupPort, groupsOf } from '../../../src/client/admin/every-group.ts';
-import { assertApplied, topicsOf } from '../../../src/client/admin/topics/topic-admin.ts';
+import type { Interceptor } from '../../../src/client/admin/group-port.ts';
+import { GroupPort } from '../../../src/client/admin/group-port.ts';
+import { assertApplied, TopicAdmin } from '../../../src/client/admin/topics/topic-admin.ts';
 import { openCore } from '../../../src/client/open-core.ts';
 import { firstOffset, withShift } from '../../sim/shift.ts';
 import { simulate } from './cluster.ts';
 
 /** Without `shifts`, a client takes only a queue that ends at 0 for a new one, as version 0.5.0 does. */
 function ignoringShifts(port: GroupPort): GroupPort {
-  const askLeader: GroupPort['askLeader'] = async (...request) => {
-    const answer = await port.askLeader(...request);
+  const intercept: Interceptor = async (request, send) => {
+    const answer = await send(request);
     return {
       ...answer,
       body: JSON.parse(JSON.stringify(answer.body, (key, value) => (key === 'shifts' ? undefined : value))),
     };
   };
-  return { ...port, askLeader };
+  return port.through(intercept);
 }
 
 test.each(['knows', 'ignores'])('a stopped group skips nothing when a client that %s shifts spreads its topic', (how) =>
@@ -30,7 +31,7 @@ test.each(['knows', 'ignores'])('a stopped group skips nothing when a client tha
       await first.close();
 
       const core = openCore(cluster.options, 'test');
-      const topics = topicsOf(core, how === 'knows' ? groupsOf(core) : ignoringShifts(groupsOf(core)));
+      const topics = new TopicAdmin(how === 'knows' ? new GroupPort(core) : ignoringShifts(new GroupPort(core)));
       assertApplied(await topics.update('orders', { queues: 1 }, ['b']));
       const ends = async () =>
         (await topics.describe(['orders'])).flatMap(({ queues }) => queues.map(({ maxOffset }) => maxOffset));

@@ -1,7 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { expect, test } from 'vitest';
-import { type GroupPort, groupsOf } from '../../../src/client/admin/every-group.ts';
-import { topicsOf } from '../../../src/client/admin/topics/topic-admin.ts';
+import type { Interceptor } from '../../../src/client/admin/group-port.ts';
+import { GroupPort } from '../../../src/client/admin/group-port.ts';
+import { TopicAdmin, topicsOf } from '../../../src/client/admin/topics/topic-admin.ts';
 import { openCore } from '../../../src/client/open-core.ts';
 import { answerPage } from '../../../src/dashboard/answers/dispatch.ts';
 import { clusterOf } from '../../../src/dashboard/cluster.ts';
@@ -179,12 +180,12 @@ test('a broker group is not removed if its retries become due during the check',
     await app.close();
 
     const core = openCore(options, 'operator');
-    const groups = groupsOf(core);
-    const askLeader: GroupPort['askLeader'] = async (brokerName, op, ...rest) => {
-      if (op === Op.groupDescribe) await sleep(10_000);
-      return groups.askLeader(brokerName, op, ...rest);
+    const groups = new GroupPort(core);
+    const intercept: Interceptor = async (request, send) => {
+      if (request.op === Op.groupDescribe) await sleep(10_000);
+      return send(request);
     };
     await topicsOf(core).drain('b');
-    const removal = topicsOf(core, { ...groups, askLeader }).remove('b', false);
+    const removal = new TopicAdmin(groups.through(intercept)).remove('b', false);
     expect(await removal.catch(String)).toContain('b is not empty');
   }));

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { groupsOf } from '../../../src/client/admin/every-group.ts';
+import { GroupPort } from '../../../src/client/admin/group-port.ts';
 import { JobLists } from '../../../src/client/admin/job-lists.ts';
 import { removeListed } from '../../../src/client/admin/job-removal.ts';
 import { LedgerClient } from '../../../src/index.ts';
@@ -34,10 +34,12 @@ test('0.7.0 removes no job of a list, and the error names the remedy', async () 
   await queue.create();
   await queue.add('stays');
 
-  const port = groupsOf(queue.core);
-  const { jobs } = await new JobLists(port, TIMEOUT_MS).page('mails', 'mails', { state: 'waiting' });
+  const port = new GroupPort(queue.core);
+  const { jobs } = await new JobLists(port.within(TIMEOUT_MS)).page('mails', 'mails', { state: 'waiting' });
   const error = { code: 'FEATURE_LEVEL', detail: expect.stringMatching(/upgrade its brokers.*group remove-jobs/) };
-  expect(await removeListed(port, TIMEOUT_MS, { group: 'mails', topic: 'mails', state: 'waiting', jobs })).toEqual({
+  expect(
+    await removeListed(port.within(TIMEOUT_MS), { group: 'mails', topic: 'mails', state: 'waiting', jobs }),
+  ).toEqual({
     removed: 0,
     failed: [{ brokerName: 'a', error: expect.objectContaining(error) }],
   });

@@ -1,7 +1,7 @@
 import type { AccessOptions } from '../../../src/broker/access/logins.ts';
 import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
 import type { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
-import type { UserPort } from '../../../src/client/admin/users.ts';
+import type { GroupPort } from '../../../src/client/admin/group-port.ts';
 import type { Reply } from '../../../src/client/client-core.ts';
 import { SigningKey } from '../../../src/protocol/access/sealed-password.ts';
 import { ADMIN } from '../../../src/protocol/access/user.ts';
@@ -9,6 +9,7 @@ import { type ErrorCode, LedgerError } from '../../../src/protocol/errors.ts';
 import { Op, type RequestOp, type Requests } from '../../../src/protocol/operations.ts';
 import { BrokerHarness, makeBatch } from './fake-broker.ts';
 import { FakeClock } from './fake-clock.ts';
+import { fakePort } from './fake-port.ts';
 import { SeededRandom } from './scripted-broker.ts';
 import { userOf } from './users.ts';
 
@@ -63,15 +64,15 @@ export class BrokerGroups {
     broker.sent(broker.session(), topic, queueId, makeBatch({ count }));
   }
 
-  port(): UserPort {
+  /** @param parts replace those of the client's core */
+  port(parts: object = {}): GroupPort {
     let byte = 0;
-    return {
-      clock: this.clock,
-      random: { u32: () => 1, unit: () => 0.5, fill: (bytes) => void bytes.fill(++byte) },
-      sleep: async (delayMs) => this.clock.advance(delayMs),
-      brokerNames: async () => [...this.#groups.keys()],
-      askLeader: (brokerName, op, body) => this.#ask(brokerName, op, body),
-    };
+    const random = { u32: () => 1, unit: () => 0.5, fill: (bytes: Uint8Array) => void bytes.fill(++byte) };
+    return fakePort([...this.#groups.keys()], (brokerName, op, body) => this.#ask(brokerName, op, body), {
+      io: { clock: this.clock, random },
+      sleep: async (delayMs: number) => this.clock.advance(delayMs),
+      ...parts,
+    });
   }
 
   async #ask<O extends RequestOp>(brokerName: string, op: O, body: Requests[O]): Promise<Reply<O>> {

@@ -1,10 +1,11 @@
 import { beforeEach, describe, expect, test } from 'vitest';
+import type { Interceptor } from '../../../src/client/admin/group-port.ts';
 import { answerAction } from '../../../src/dashboard/answers/dispatch.ts';
 import type { DeletePreview, ReplayResult, ResetPreview, ResetResult } from '../../../src/dashboard/api/actions.ts';
 import { type Sources, sourcesOf } from '../../../src/dashboard/sources.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import { Op } from '../../../src/protocol/operations.ts';
-import { FakeCluster, replica } from './fake-cluster.ts';
+import { FakeCluster, intercepted, replica } from './fake-cluster.ts';
 
 let cluster: FakeCluster;
 let sources: Sources;
@@ -17,9 +18,9 @@ beforeEach(async () => {
 const act = async <T>(request: object): Promise<T> => (await answerAction(sources, request)) as T;
 
 async function committed(brokerName: string): Promise<[number, number][]> {
-  const { body } = await cluster
+  const { body } = await cluster.groups
     .port()
-    .askLeader(brokerName, Op.groupLag, { group: 'billing', topic: 'orders' }, 1_000);
+    .askLeader(brokerName, Op.groupLag, { group: 'billing', topic: 'orders' });
   return body.queues.flatMap(({ queueId, committedOffset }) =>
     committedOffset < 0 ? [] : [[queueId, committedOffset]],
   );
@@ -81,12 +82,12 @@ describe('reset', () => {
   test('the previous offset is known, also if the answer to the reset was lost', async () => {
     await cluster.commit('billing', 'orders', 'a', 0, 7);
     const port = cluster.port();
-    const askLeader: typeof port.askLeader = async (brokerName, op, body, timeoutMs) => {
-      const reply = await port.askLeader(brokerName, op, body, timeoutMs);
-      if (op === Op.groupResetOffset) throw new LedgerError('DEADLINE_EXCEEDED');
+    const intercept: Interceptor = async (request, send) => {
+      const reply = await send(request);
+      if (request.op === Op.groupResetOffset) throw new LedgerError('DEADLINE_EXCEEDED');
       return reply;
     };
-    sources = sourcesOf({ ...port, askLeader });
+    sources = sourcesOf(intercepted(port, intercept));
     const { restore, ...result } = await reset([{ brokerName: 'a', queueId: 0, from: 7, to: 20 }]);
     expect(result).toMatchObject({ moved: 0, kept: [], failed: [{ brokerName: 'a', code: 'DEADLINE_EXCEEDED' }] });
     expect(await committed('a')).toEqual([[0, 20]]);
@@ -212,7 +213,7 @@ describe('topics', () => {
       strategy: 'averagely' as const,
       sessionTimeoutMs: 30_000,
     };
-    await cluster.port().askLeader('a', Op.groupJoin, join, 1_000);
+    await cluster.groups.port().askLeader('a', Op.groupJoin, join);
     await expect(remove({ typed: 'orders' })).rejects.toThrow('mail began to read orders');
     expect(cluster.done).toEqual([]);
     await remove({ typed: 'orders', readers: ['mail'] });

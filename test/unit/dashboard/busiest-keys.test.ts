@@ -1,9 +1,10 @@
 import { expect, test } from 'vitest';
 import type { BusyKey } from '../../../src/client/admin/group-controls-types.ts';
+import type { Interceptor } from '../../../src/client/admin/group-port.ts';
 import { busyKeyCause, keysOfFairTopics } from '../../../src/dashboard/diagnosis/busiest-keys.ts';
 import { sourcesOf } from '../../../src/dashboard/sources.ts';
 import { Op } from '../../../src/protocol/operations.ts';
-import { FakeCluster } from './fake-cluster.ts';
+import { FakeCluster, intercepted } from './fake-cluster.ts';
 
 const LISTED = {
   key: 'ann@example.com',
@@ -24,12 +25,12 @@ test.each([
   await fake.withTopic('hooks');
   const cluster = fake.port();
   const listed = { body: { keys: [LISTED], keyCount: 1, unread: 0 } };
-  const askLeader: typeof cluster.askLeader = async (brokerName, op, ...rest) =>
-    op === Op.groupKeys ? (listed as never) : cluster.askLeader(brokerName, op, ...rest);
+  const intercept: Interceptor = async (request, send) =>
+    request.op === Op.groupKeys ? (listed as never) : send(request);
   const limits = [{ topic: 'hooks', fair: true, inProgress: 0, reached: null }];
   const controls = { group: 'g', settings: {}, pause: null, limits, isUneven: false };
   const found = await keysOfFairTopics(
-    sourcesOf({ ...cluster, askLeader }, { user: null, isReadOnly }),
+    sourcesOf(intercepted(cluster, intercept), { user: null, isReadOnly }),
     controls,
     () => 1_800,
   );

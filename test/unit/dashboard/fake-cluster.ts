@@ -1,8 +1,8 @@
 import type { DeadLetter } from '../../../src/client/admin/dead-letter.ts';
 import type { DeadLetters } from '../../../src/client/admin/dead-letters.ts';
+import type { Interceptor } from '../../../src/client/admin/group-port.ts';
 import type { ReplicaView } from '../../../src/client/admin/replicas.ts';
-import { assertApplied, topicsOf } from '../../../src/client/admin/topics/topic-admin.ts';
-import type { ClientCore } from '../../../src/client/client-core.ts';
+import { assertApplied, TopicAdmin } from '../../../src/client/admin/topics/topic-admin.ts';
 import type { ReceivedMessage } from '../../../src/client/message.ts';
 import type { Cluster } from '../../../src/dashboard/cluster.ts';
 import { Query } from '../../../src/dashboard/rows.ts';
@@ -13,6 +13,11 @@ import { Perm } from '../../../src/protocol/perm.ts';
 import { BrokerGroups } from '../../tools/support/broker-groups.ts';
 
 export const query = (fields: Record<string, string> = {}): Query => new Query(new URLSearchParams(fields));
+
+export const intercepted = (cluster: Cluster, interceptor: Interceptor): Cluster => ({
+  ...cluster,
+  port: cluster.port.through(interceptor),
+});
 
 /**
  * Broker groups a and b without a network, as the dashboard sees them. Their state machines are real; replicas and dead
@@ -36,21 +41,21 @@ export class FakeCluster {
   }
 
   async commit(group: string, topic: string, brokerName: string, queueId: number, offset: number): Promise<void> {
-    await this.port().askLeader(brokerName, Op.groupResetOffset, { group, topic, queueId, offset }, 1_000);
+    await this.groups.port().ask(brokerName, Op.groupResetOffset, { group, topic, queueId, offset });
   }
 
   port(): Cluster {
     const port = this.groups.port();
-    const router = { findBrokers: async () => [{ brokerName: 'a' }, { brokerName: 'b' }], brokers: [] };
-    const topics = topicsOf({ io: port, router, sleep: port.sleep } as unknown as ClientCore, port);
+    const topics = new TopicAdmin(port);
     return {
-      ...port,
+      port,
+      clock: this.clock,
       endpoints: ['ws://broker:7460'],
       send: async ({ topic }) => ({ msgId: `id-${this.done.push(`send ${topic}`)}` }),
       replicas: async () => this.views,
       messages: {
         range: async ({ topic, brokerName, queueId }) => {
-          const { body } = await port.askLeader(brokerName, Op.topicList, { topics: [topic] }, 1_000);
+          const { body } = await port.askLeader(brokerName, Op.topicList, { topics: [topic] });
           const { minOffset, maxOffset } = body.topics[0]?.queues[queueId] ?? { minOffset: 0, maxOffset: 0 };
           return { minOffset, maxOffset, timeOffset: maxOffset };
         },

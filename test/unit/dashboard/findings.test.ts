@@ -1,6 +1,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { StateLimits } from '../../../src/broker/limits.ts';
+import type { Interceptor } from '../../../src/client/admin/group-port.ts';
 import { answerPage } from '../../../src/dashboard/answers/dispatch.ts';
 import type { PageName, Pages } from '../../../src/dashboard/api/pages.ts';
 import { sourcesOf } from '../../../src/dashboard/sources.ts';
@@ -11,7 +12,7 @@ import { Op } from '../../../src/protocol/operations.ts';
 import { tagHash } from '../../../src/protocol/tag-hash.ts';
 import { type BrokerHarness, makeBatch } from '../../tools/support/fake-broker.ts';
 import type { FakeSession } from '../../tools/support/fake-session.ts';
-import { FakeCluster, query, replica } from './fake-cluster.ts';
+import { FakeCluster, intercepted, query, replica } from './fake-cluster.ts';
 
 let cluster: FakeCluster;
 let broker: BrokerHarness;
@@ -271,13 +272,13 @@ test('a group whose next message expires in its broker group is the first proble
   pass(2_000);
   const port = cluster.port();
   const kindsIfExpiringAt = async (expiring: string): Promise<string[]> => {
-    const askLeader: typeof port.askLeader = async (brokerName, op, body, timeoutMs) => {
-      const reply = await port.askLeader(brokerName, op, body, timeoutMs);
-      if (op === Op.diagnose && brokerName === expiring)
+    const intercept: Interceptor = async (request, send) => {
+      const reply = await send(request);
+      if (request.op === Op.diagnose && request.brokerName === expiring)
         Object.assign(reply.body, { expiring: { ageMs: 1_000, limit: 'disk' } });
       return reply;
     };
-    const sources = sourcesOf({ ...port, askLeader });
+    const sources = sourcesOf(intercepted(port, intercept));
     const { problems: found } = (await answerPage(sources, 'overview', query())) as Pages['overview'];
     const group = (await answerPage(sources, 'group', query({ group: 'g' }))) as Pages['group'];
     expect(group.cause?.includes('add disk space')).toBe(found.length > 0);

@@ -38,7 +38,7 @@ describe("the controls on a group's page", () => {
     const limit = { messages: 5, perMs: 60_000, concurrency: 3 };
     await act('limitGroup', { topic: 'orders', limit });
     expect((await page()).controls).toMatchObject({ limits: [{ topic: 'orders', ...limit }], isUneven: false });
-    const { body } = await cluster.port().askLeader('b', Op.groupControls, { group: 'billing', after: '' }, 1_000);
+    const { body } = await cluster.groups.port().askLeader('b', Op.groupControls, { group: 'billing', after: '' });
     expect(body.groups[0]?.limits).toMatchObject([{ part: 1, parts: 2 }]);
     await act('limitGroup', { topic: 'orders' });
     expect((await page()).controls).toBeNull();

@@ -118,10 +118,11 @@ test('a user who was deleted must log in again; one broker group that does not k
   const denying = new Set(['a']);
   const denied = sourcesOf({
     ...port,
-    askLeader: (brokerName, ...rest) =>
-      denying.has(brokerName)
-        ? Promise.reject(new LedgerError('AUTHENTICATION_FAILED', brokerName))
-        : port.askLeader(brokerName, ...rest),
+    port: port.port.through((request, send) =>
+      denying.has(request.brokerName)
+        ? Promise.reject(new LedgerError('AUTHENTICATION_FAILED', request.brokerName))
+        : send(request),
+    ),
   });
   const gate = { endpoints: [], admit: () => denied, login: async () => '', logout: () => '' };
   const topicsPage = {

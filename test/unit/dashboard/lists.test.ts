@@ -13,6 +13,7 @@ import { rowsOf } from '../../../src/dashboard/rows.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { FakeClock } from '../../tools/support/fake-clock.ts';
+import { fakePort } from '../../tools/support/fake-port.ts';
 import { query } from './fake-cluster.ts';
 
 const SORTS = { age: 'desc', name: 'asc' } as const;
@@ -108,8 +109,12 @@ test('a broker group that does not answer is waited for once, and actions keep t
     if (isDown) throw new LedgerError('NO_ROUTE');
     return { body: { groups: [] }, raw: new Uint8Array(0) };
   };
-  const port = impatient({ brokerNames: async () => ['a'], askLeader: askLeader as never }, clock);
-  const ask = (timeoutMs: number) => port.askLeader('a', Op.groupList, {}, timeoutMs).catch(() => null);
+  const port = fakePort(['a'], askLeader).through(impatient(clock));
+  const ask = (timeoutMs: number) =>
+    port
+      .within(timeoutMs)
+      .ask('a', Op.groupList, {})
+      .catch(() => null);
   for (const timeoutMs of [2_500, 2_500, 15_000]) await ask(timeoutMs);
   clock.advance(10_000);
   await ask(2_500);

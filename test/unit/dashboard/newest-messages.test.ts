@@ -5,6 +5,7 @@ import type { Cluster } from '../../../src/dashboard/cluster.ts';
 import type { TopicState } from '../../../src/dashboard/readings/lists.ts';
 import { type NewestMessages, newestMessages } from '../../../src/dashboard/search/newest-messages.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
+import { BrokerGroups } from '../../tools/support/broker-groups.ts';
 
 const MB = 1_000_000;
 
@@ -83,7 +84,7 @@ class Queues {
         };
       },
     };
-    return { messages } as unknown as Cluster;
+    return { messages, port: new BrokerGroups().port() } as unknown as Cluster;
   }
 }
 

@@ -126,7 +126,7 @@ describe('workers', () => {
     await pass(30);
     send(512);
     await work(35, 5, 0);
-    const histories = await askHistory(cluster.port(), { group: 'g' });
+    const histories = await askHistory(cluster.groups.port(), { group: 'g' });
     const goneWith = (consumers: string[]) =>
       paceOf(histories, { lag: 480, oldestMs: 600_000, pop: { waiting: 480, inProgress: 0, retrying: 0, consumers } })
         ?.goneInMs;
@@ -293,7 +293,7 @@ describe('a stream', () => {
     for (let second = 1; second <= seconds; second++) {
       send(arrivingPerS);
       const offsets = [{ topic: 'jobs', queueId: 0, offset: second * committedPerS }];
-      await cluster.port().askLeader('a', Op.offsetCommit, { ...member, epoch: queues[0]?.epoch ?? 0, offsets }, 1_000);
+      await cluster.groups.port().askLeader('a', Op.offsetCommit, { ...member, epoch: queues[0]?.epoch ?? 0, offsets });
       await pass(1);
     }
   }

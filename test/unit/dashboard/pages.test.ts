@@ -1,4 +1,5 @@
 import { beforeEach, describe, expect, test, vi } from 'vitest';
+import type { Interceptor } from '../../../src/client/admin/group-port.ts';
 import { DEFAULT_TOPIC, planCreate } from '../../../src/client/admin/topics/topic-plan.ts';
 import { answerPage } from '../../../src/dashboard/answers/dispatch.ts';
 import { sendsOf } from '../../../src/dashboard/answers/overview.ts';
@@ -10,7 +11,7 @@ import type { TopicsPage } from '../../../src/dashboard/api/topics.ts';
 import { sendProblems } from '../../../src/dashboard/diagnosis/problems.ts';
 import { type Sources, sourcesOf } from '../../../src/dashboard/sources.ts';
 import { Op } from '../../../src/protocol/operations.ts';
-import { FakeCluster, query, replica } from './fake-cluster.ts';
+import { FakeCluster, intercepted, query, replica } from './fake-cluster.ts';
 
 let cluster: FakeCluster;
 let sources: Sources;
@@ -239,11 +240,11 @@ test('with many groups, the overview answers before their backlogs are read, and
   for (let number = 0; number < 298; number++) await cluster.commit(`g${number}`, 'orders', 'a', 0, 0);
   const port = cluster.port();
   let gate = Promise.withResolvers<void>();
-  const askLeader: typeof port.askLeader = async (...request) => {
-    if (request[1] === Op.groupLag) await gate.promise;
-    return port.askLeader(...request);
+  const intercept: Interceptor = async (request, send) => {
+    if (request.op === Op.groupLag) await gate.promise;
+    return send(request);
   };
-  sources = sourcesOf({ ...port, askLeader });
+  sources = sourcesOf(intercepted(port, intercept));
   const first = await page<OverviewPage>('overview');
   expect([first.isFilling, first.checked[2]]).toEqual([
     true,
@@ -307,9 +308,9 @@ test.each([
 
 test('a topic that was created twice is a problem that names the hidden part', async () => {
   for (const [brokerName, id] of Object.entries({ a: 7, b: 3 }))
-    await cluster
+    await cluster.groups
       .port()
-      .askLeader(brokerName, Op.topicPut, planCreate('mails', [], DEFAULT_TOPIC, [brokerName], id), 1_000);
+      .askLeader(brokerName, Op.topicPut, planCreate('mails', [], DEFAULT_TOPIC, [brokerName], id));
   const { problems } = await page<OverviewPage>('overview');
   expect(problems.filter(({ kind }) => kind === 'topicConflict')).toMatchObject([
     { object: 'mails', remedy: expect.stringMatching(/in broker group a\. .*`ledgermq topic merge mails`/) },

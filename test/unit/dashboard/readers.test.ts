@@ -1,12 +1,12 @@
 /** The list of a topic's readers is complete, or says that it is not. */
 import { beforeEach, expect, test } from 'vitest';
+import type { Interceptor } from '../../../src/client/admin/group-port.ts';
 import { deleteTopic, previewDeleteTopic } from '../../../src/dashboard/actions/topics.ts';
 import { topicPage, topicsPage } from '../../../src/dashboard/answers/topics.ts';
-import type { Cluster } from '../../../src/dashboard/cluster.ts';
 import { type Sources, sourcesOf } from '../../../src/dashboard/sources.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import { Op } from '../../../src/protocol/operations.ts';
-import { FakeCluster, query } from './fake-cluster.ts';
+import { FakeCluster, intercepted, query } from './fake-cluster.ts';
 
 const ORDERS = { topic: 'orders' };
 
@@ -27,7 +27,7 @@ async function addGroupsWithLag(count: number, topic: string): Promise<void> {
 async function joinMail(): Promise<void> {
   for (const brokerName of ['a', 'b']) await cluster.commit('mail', 'orders', brokerName, 0, 40);
   const member = { group: 'mail', member: 'web-1', topics: ['orders'], sessionTimeoutMs: 30_000 };
-  await cluster.port().askLeader('a', Op.groupJoin, { ...member, strategy: 'averagely' }, 1_000);
+  await cluster.groups.port().askLeader('a', Op.groupJoin, { ...member, strategy: 'averagely' });
 }
 
 async function expectMailToStopDeletion(): Promise<void> {
@@ -61,10 +61,8 @@ test('a deletion is refused if a consumer group cannot be asked what it reads', 
   expect(await previewDeleteTopic(sources, ORDERS)).not.toHaveProperty('mayHaveMoreGroups');
 
   const port = cluster.port();
-  const askLeader: Cluster['askLeader'] = (brokerName, op, body, timeoutMs) =>
-    op === Op.groupLag
-      ? Promise.reject(new LedgerError('DEADLINE_EXCEEDED'))
-      : port.askLeader(brokerName, op, body, timeoutMs);
-  const preview = previewDeleteTopic(sourcesOf({ ...port, askLeader }), ORDERS);
+  const intercept: Interceptor = (request, send) =>
+    request.op === Op.groupLag ? Promise.reject(new LedgerError('DEADLINE_EXCEEDED')) : send(request);
+  const preview = previewDeleteTopic(sourcesOf(intercepted(port, intercept)), ORDERS);
   await expect(preview).rejects.toMatchObject({ code: 'NOT_COUNTED' });
 });

@@ -3,6 +3,7 @@ import type { Cluster } from '../../../src/dashboard/cluster.ts';
 import { recentPlot } from '../../../src/dashboard/readings/recent-plot.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import type { HistoryResponse } from '../../../src/protocol/operations/history.ts';
+import { fakePort } from '../../tools/support/fake-port.ts';
 import { ManualClock } from '../../tools/support/manual-clock.ts';
 
 /** An answer whose last values are these. */
@@ -14,12 +15,11 @@ const noted = (step: number, ...values: number[]): HistoryResponse => ({
 function plot(answers: Readonly<Record<string, HistoryResponse | null>>, now: number | null = null) {
   const cluster = {
     clock: new ManualClock(),
-    brokerNames: async () => Object.keys(answers),
-    askLeader: async (brokerName: string) => {
+    port: fakePort(Object.keys(answers), async (brokerName: string) => {
       const body = answers[brokerName];
       if (body === null) throw new LedgerError('UNKNOWN_OPERATION');
       return { body };
-    },
+    }),
   } as unknown as Cluster;
   return recentPlot(cluster, { group: 'billing' }, 'lag', now);
 }

@@ -1,5 +1,4 @@
-import { ADMIN_TIMEOUT_MS } from '../../../client/admin/every-group.ts';
-import { entryOf, type PermissionEntry, usersOf } from '../../../client/admin/users.ts';
+import { entryOf, type PermissionEntry, UserAdmin } from '../../../client/admin/users.ts';
 import { flag, list, text, word } from '../../../client/options/field.ts';
 import { Shape } from '../../../client/options/shape.ts';
 import type { Permission } from '../../../protocol/access/permissions.ts';
@@ -60,12 +59,7 @@ async function newPassword(
   const password = await target.secret({ file: wanted.passwordFile, variable: wanted.passwordVariable });
   if (password !== undefined) checkPassword(password);
   if (password === undefined || existing?.definition.rocketmqClients !== wanted.rocketmqClients) return password;
-  const { body } = await target.session.leader(
-    Op.userList,
-    { name: wanted.name, after: '', keys: true },
-    undefined,
-    ADMIN_TIMEOUT_MS,
-  );
+  const { body } = await target.session.leader(Op.userList, { name: wanted.name, after: '', keys: true });
   const user = body.users[0]?.user;
   if (user === undefined || user.passwords.length === 0) return password;
   const { storedKey } = verifierOf(await scramKeys(password, user.salt, user.iterations));
@@ -100,7 +94,7 @@ export const USERS: Kind<Definition> = {
   },
   nameOf: ({ name }) => `user ${name}`,
   async list({ session }) {
-    const { users } = needAll(await usersOf(session.core, session.groups()).list());
+    const { users } = needAll(await new UserAdmin(session.port).list());
     return users.map((user) => ({
       definition: { name: user.name, ...rightsOf(user), rocketmqClients: user.rocketmqClients },
       isUneven: user.differing.length > 0,
@@ -115,7 +109,7 @@ export const USERS: Kind<Definition> = {
   },
   async put(wanted, existing, target) {
     const { name, type, enabled, dnsNames, rocketmqClients } = wanted;
-    const users = usersOf(target.session.core, target.session.groups());
+    const users = new UserAdmin(target.session.port);
     const password = await newPassword(wanted, existing, target);
     const keepsNames = existing?.definition.dnsNames.every((each) => dnsNames.includes(each)) ?? true;
     if (name === target.caller && (type !== 'super' || !enabled || !keepsNames || password !== undefined))
@@ -136,6 +130,6 @@ export const USERS: Kind<Definition> = {
   },
   remove({ definition: { name } }, { session, caller }) {
     if (name === caller) throw lockedOut();
-    return async () => void needAll(await usersOf(session.core, session.groups()).delete(name));
+    return async () => void needAll(await new UserAdmin(session.port).delete(name));
   },
 };

@@ -2,8 +2,9 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { type GroupPort, groupsOf } from '../../../../src/client/admin/every-group.ts';
-import { topicsOf } from '../../../../src/client/admin/topics/topic-admin.ts';
+import type { Interceptor } from '../../../../src/client/admin/group-port.ts';
+import { GroupPort } from '../../../../src/client/admin/group-port.ts';
+import { TopicAdmin } from '../../../../src/client/admin/topics/topic-admin.ts';
 import { openCore } from '../../../../src/client/open-core.ts';
 import { LedgerError } from '../../../../src/protocol/errors.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
@@ -84,10 +85,12 @@ test('definitions apply continues a change that has left delayed messages behind
 
   const core = openCore({ endpoints: cluster.local.endpoints, logger: false }, 'test');
   onTestFinished(() => core.close());
-  const port = groupsOf(core);
-  const askLeader: GroupPort['askLeader'] = (brokerName, op, ...rest) =>
-    op === Op.moveJobsOut ? Promise.reject(new LedgerError('CLOSED')) : port.askLeader(brokerName, op, ...rest);
-  await expect(topicsOf(core, { ...port, askLeader }).update(topic, { queues: 2 })).rejects.toThrow('has changed, but');
+  const port = new GroupPort(core);
+  const intercept: Interceptor = (request, send) =>
+    request.op === Op.moveJobsOut ? Promise.reject(new LedgerError('CLOSED')) : send(request);
+  await expect(new TopicAdmin(port.through(intercept)).update(topic, { queues: 2 })).rejects.toThrow(
+    'has changed, but',
+  );
 
   expect(await cluster.cli('definitions', 'apply', file)).toMatchObject({
     exit: 0,

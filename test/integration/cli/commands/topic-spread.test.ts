@@ -24,7 +24,7 @@ test('a stopped group misses nothing in a further broker group, and cluster chec
 
   using session = await AdminSession.connect({ endpoints: cluster.local.endpoints });
   const limit = { topic: 'mails', messages: 0, perMs: 1_000, concurrency: 0, part: 0, parts: 1 };
-  await session.groups().askLeader('b', Op.groupLimit, { group: 'mailer', limit }, 15_000);
+  await session.port.askLeader('b', Op.groupLimit, { group: 'mailer', limit });
   expect(await cluster.cli('cluster', 'check')).toMatchObject({
     exit: 1,
     stdout: expect.stringContaining('Broker groups disagree: the limit of mailer on mails. It is missing in b.'),

@@ -106,7 +106,7 @@ test('the jobs of an interrupted move keep their keys, name the remedy, and outl
 test('a schedule skips while its last job runs in the old group, and is a trouble if that lasts', () =>
   inLab(async ({ queue, move, port, sleep, until }) => {
     const troubles = async () => {
-      const { body } = await port.askLeader('b', Op.jobQueueHealth, { from: '', countsDelayed: false }, 1_000);
+      const { body } = await port.askLeader('b', Op.jobQueueHealth, { from: '', countsDelayed: false });
       return body.queues.flatMap(({ trouble }) => trouble?.exactKind ?? trouble?.kind ?? []);
     };
     const gate = Promise.withResolvers<void>();

@@ -1,6 +1,6 @@
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { MAX_CANCELLABLE_MESSAGES, StateLimits } from '../../../../src/broker/limits.ts';
-import type { GroupPort } from '../../../../src/client/admin/every-group.ts';
+import type { Interceptor } from '../../../../src/client/admin/group-port.ts';
 import { TopicAdmin } from '../../../../src/client/admin/topics/topic-admin.ts';
 import type { MessageQueue } from '../../../../src/client/message-queue.ts';
 import { NonRetryableError } from '../../../../src/client/non-retryable-error.ts';
@@ -133,7 +133,7 @@ test('a held job is delayed, can be cancelled, and shows as stranded; jobs whose
     for (const msgId of held) expect(await queue.state(msgId)).toMatchObject({ state: 'delayed' });
     expect(await queue.remove(cancelled as string)).toBe(true);
 
-    const stranded = async () => (await port.askLeader('a', Op.diagnose, {}, 5_000)).body.stranded;
+    const stranded = async () => (await port.askLeader('a', Op.diagnose, {})).body.stranded;
     expect(await stranded()).toMatchObject([{ topic: 'j', isHeld: true, resume: 'ledgermq topic update j' }]);
 
     await topics.update('j', {});
@@ -201,29 +201,30 @@ test('a parcel that arrives during a seal outdates all earlier walks, because th
     const stored = Promise.withResolvers<void>();
     const holds: number[] = [];
     const noteHold = async () => {
-      const { body } = await lab.port.askLeader('a', Op.moveStatus, { topic: 's' }, 5_000);
+      const { body } = await lab.port.askLeader('a', Op.moveStatus, { topic: 's' });
       holds.push(body.delayed?.hold ?? 0);
     };
 
-    const carrying: GroupPort['askLeader'] = async (brokerName, op, body, ...rest) => {
-      const ask = () => lab.port.askLeader(brokerName, op, body, ...rest);
-      if (op !== Op.moveJobsIn || !('number' in body) || body.number === 0 || holds.length > 0) return ask();
+    const carrying: Interceptor = async (request, send) => {
+      const ask = () => send(request);
+      if (request.op !== Op.moveJobsIn || !('number' in request.body) || request.body.number === 0 || holds.length > 0)
+        return ask();
 
       packed.resolve();
       await sealed.promise;
       await noteHold();
       return ask().finally(() => noteHold().then(() => stored.resolve()));
     };
-    const growing: GroupPort['askLeader'] = async (brokerName, op, ...rest) => {
-      if (op === Op.topicPut) {
+    const growing: Interceptor = async (request, send) => {
+      if (request.op === Op.topicPut) {
         sealed.resolve();
         await stored.promise;
       }
-      return lab.port.askLeader(brokerName, op, ...rest);
+      return send(request);
     };
     await Promise.all([
-      new TopicAdmin({ ...lab.port, askLeader: carrying }).update('s', { queues: 2 }, ['a']),
-      packed.promise.then(() => new TopicAdmin({ ...lab.port, askLeader: growing }).update('s', { queues: 5 })),
+      new TopicAdmin(lab.port.through(carrying)).update('s', { queues: 2 }, ['a']),
+      packed.promise.then(() => new TopicAdmin(lab.port.through(growing)).update('s', { queues: 5 })),
     ]);
     expect(holds[1]).toBeGreaterThan(holds[0] as number);
 
@@ -241,12 +242,12 @@ test.each(['moveStatus', 'moveJobsOut', 'moveSettle'] as const)(
       await stream.send('reminder', { delayMs: DAY_MS });
 
       let deleted: Promise<unknown> | undefined;
-      const askLeader: GroupPort['askLeader'] = async (brokerName, op, ...rest) => {
-        if (op === Op[step]) deleted ??= lab.topics.delete('s');
+      const intercept: Interceptor = async (request, send) => {
+        if (request.op === Op[step]) deleted ??= lab.topics.delete('s');
         await deleted;
-        return lab.port.askLeader(brokerName, op, ...rest);
+        return send(request);
       };
-      const { groups } = await new TopicAdmin({ ...lab.port, askLeader }).update('s', { queues: 3 });
+      const { groups } = await new TopicAdmin(lab.port.through(intercept)).update('s', { queues: 3 });
       expect([deleted !== undefined, groups.map(({ error }) => error)]).toEqual([true, [null, null, null]]);
     }),
 );

@@ -1,6 +1,6 @@
 /** Below feature level 14, delayed messages cannot follow their keys. Only the move of a job queue takes them along. */
 import { describe, expect, test } from 'vitest';
-import type { GroupPort } from '../../../../src/client/admin/every-group.ts';
+import type { Interceptor } from '../../../../src/client/admin/group-port.ts';
 import { TopicAdmin } from '../../../../src/client/admin/topics/topic-admin.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { DAY_MS, GROUPS, inLab, type Lab, range } from './lab.ts';
@@ -14,7 +14,7 @@ const REFUSAL = {
 const atLevel13 = (run: (lab: Lab) => Promise<void>) => inLab(run, 1, { featureLevelAutoRaise: 'off' });
 
 async function upgrade({ port }: Lab, brokerNames: readonly string[]): Promise<void> {
-  for (const name of brokerNames) await port.askLeader(name, Op.featureLevelRaise, { level: 14 }, 5_000);
+  for (const name of brokerNames) await port.askLeader(name, Op.featureLevelRaise, { level: 14 });
 }
 
 function remind({ app }: Lab, delayMs = DAY_MS) {
@@ -79,12 +79,12 @@ describe.each(Object.entries(CHANGES))('%s', (_, [prepare, change]) => {
 test('a delayed message that arrives just before the seal also stops the change', () =>
   atLevel13(async (lab) => {
     await streamIn(['a'])(lab);
-    const askLeader: GroupPort['askLeader'] = async (brokerName, op, ...rest) => {
-      if (op === Op.topicSeal) await remind(lab);
-      return lab.port.askLeader(brokerName, op, ...rest);
+    const intercept: Interceptor = async (request, send) => {
+      if (request.op === Op.topicSeal) await remind(lab);
+      return send(request);
     };
 
-    await expect(new TopicAdmin({ ...lab.port, askLeader }).update('s', { queues: 5 })).rejects.toMatchObject(REFUSAL);
+    await expect(new TopicAdmin(lab.port.through(intercept)).update('s', { queues: 5 })).rejects.toMatchObject(REFUSAL);
     expect(await lab.topics.describe(['s'])).toMatchObject([{ placement: [{ queues: 2 }] }]);
     await remind(lab);
   }));

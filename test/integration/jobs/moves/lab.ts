@@ -1,6 +1,7 @@
-import { type GroupPort, groupsOf } from '../../../../src/client/admin/every-group.ts';
+import type { Interceptor } from '../../../../src/client/admin/group-port.ts';
+import { GroupPort } from '../../../../src/client/admin/group-port.ts';
 import type { Carried } from '../../../../src/client/admin/topics/parcel-carrier.ts';
-import { topicPortOf, topicsOf } from '../../../../src/client/admin/topics/topic-admin.ts';
+import { TopicAdmin, topicsOf } from '../../../../src/client/admin/topics/topic-admin.ts';
 import { newestRecord } from '../../../../src/client/admin/topics/topic-plan.ts';
 import { openCore } from '../../../../src/client/open-core.ts';
 import { LedgerError } from '../../../../src/protocol/errors.ts';
@@ -15,7 +16,7 @@ export const unique = (dedupKey: string) => ({ dedupKey, dedupUntil: 'finished' 
 
 async function labOf(cluster: Cluster) {
   const core = openCore(cluster.options, 'test');
-  const port = groupsOf(core);
+  const port = new GroupPort(core);
   const topics = topicsOf(core);
   const app = cluster.client();
   const create = async (name: string, brokerNames = ['a'], settings = {}) => {
@@ -27,7 +28,7 @@ async function labOf(cluster: Cluster) {
     ...cluster,
     app,
     topics,
-    port: topicPortOf(core, port),
+    port,
     create,
     /** It lives in `a`. */
     queue: await create('q'),
@@ -39,12 +40,12 @@ async function labOf(cluster: Cluster) {
     /** A command that dies before the first request for which `dies` is true. */
     mortal(dies: (op: number, body: object, brokerName: string) => boolean) {
       let isDead = false;
-      const askLeader: GroupPort['askLeader'] = async (brokerName, op, body, ...rest) => {
-        isDead ||= dies(op, body, brokerName);
+      const intercept: Interceptor = async (request, send) => {
+        isDead ||= dies(request.op, request.body, request.brokerName);
         if (isDead) throw new LedgerError('CLOSED');
-        return port.askLeader(brokerName, op, body, ...rest);
+        return send(request);
       };
-      return topicsOf(core, { ...port, askLeader });
+      return new TopicAdmin(port.through(intercept));
     },
     homes: async (topic = 'q') =>
       openPlaces(newestRecord(topic, await topics.describe([topic])).placement).map(({ brokerName }) => brokerName),

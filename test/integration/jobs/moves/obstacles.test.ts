@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
 import { DiskGuard, NO_PRESSURE } from '../../../../src/broker/retention/disk-guard.ts';
-import type { GroupPort } from '../../../../src/client/admin/every-group.ts';
+import type { Interceptor } from '../../../../src/client/admin/group-port.ts';
 import { removeLostGroup } from '../../../../src/client/admin/topics/lost-group.ts';
 import { TopicAdmin } from '../../../../src/client/admin/topics/topic-admin.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
@@ -13,12 +13,12 @@ const reminders = (count: number) => range(count).map((i) => ({ body: 'x', delay
 /** A command that waits for `meanwhile` before its first request of a kind. */
 function pausing({ port }: Lab, before: number, meanwhile: () => Promise<unknown>) {
   let pause: Promise<unknown> | undefined;
-  const askLeader: GroupPort['askLeader'] = async (brokerName, op, ...rest) => {
-    if (op === before) pause ??= meanwhile();
+  const intercept: Interceptor = async (request, send) => {
+    if (request.op === before) pause ??= meanwhile();
     await pause;
-    return port.askLeader(brokerName, op, ...rest);
+    return send(request);
   };
-  return new TopicAdmin({ ...port, askLeader });
+  return new TopicAdmin(port.through(intercept));
 }
 
 test('a key table that fills up during a move leaves each job with a timer and its key', () => {
@@ -82,7 +82,7 @@ test.each([
     await queue.limit({ concurrency: 1 });
     const job = await queue.add('x', { delayMs: DAY_MS, keepResult: true, ...unique('k') });
     await expect(mortal(isDelivery).move('q', 'b')).rejects.toThrow();
-    if (former === 'drained') await port.askLeader('a', Op.groupMark, { mark: 'drained', forced: false }, 1_000);
+    if (former === 'drained') await port.askLeader('a', Op.groupMark, { mark: 'drained', forced: false });
     kill('b');
     await removeLostGroup(port, 'b', ['a', 'c']);
     await sleep(60_000);
@@ -108,7 +108,5 @@ test('a lost broker group is removed although the queue that moved there has no 
 test('a parcel must come from a broker group of its topic', () =>
   inLab(async ({ port }) => {
     const parcel = { topic: 'q', from: 'z', number: 1, jobs: [] };
-    await expect(port.askLeader('a', Op.moveJobsIn, parcel, 1_000)).rejects.toThrow(
-      'q has no queues in broker group z',
-    );
+    await expect(port.askLeader('a', Op.moveJobsIn, parcel)).rejects.toThrow('q has no queues in broker group z');
   }));

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { GroupPort } from '../../../../src/client/admin/every-group.ts';
+import type { Interceptor } from '../../../../src/client/admin/group-port.ts';
 import { TopicAdmin } from '../../../../src/client/admin/topics/topic-admin.ts';
 import { NonRetryableError } from '../../../../src/index.ts';
 import { type ErrorCode, LedgerError } from '../../../../src/protocol/errors.ts';
@@ -10,9 +10,9 @@ const PAID = { dedupKey: 'paid', dedupWindowMs: DAY_MS };
 
 /** Commands whose requests of these kinds are refused. */
 function refusing({ port }: Lab, code: ErrorCode, ...ops: RequestOp[]) {
-  const askLeader: GroupPort['askLeader'] = (brokerName, op, ...rest) =>
-    ops.includes(op) ? Promise.reject(new LedgerError(code)) : port.askLeader(brokerName, op, ...rest);
-  return new TopicAdmin({ ...port, askLeader });
+  const intercept: Interceptor = (request, send) =>
+    ops.includes(request.op) ? Promise.reject(new LedgerError(code)) : send(request);
+  return new TopicAdmin(port.through(intercept));
 }
 
 /** Leaves a drained `a` with nothing but a taken key. */
@@ -27,7 +27,7 @@ async function pay({ queue, topics, until }: Lab) {
 async function keepInvoices({ app, port, topics, sleep }: Lab, retentionMs: number) {
   const topic = 'invoices';
   await app.admin().createTopic(topic, { queues: 1 }, ['a', 'b']);
-  await port.askLeader('a', Op.retentionSet, { name: topic, retentionMs, maxBytes: 2 ** 30 }, 5_000);
+  await port.askLeader('a', Op.retentionSet, { name: topic, retentionMs, maxBytes: 2 ** 30 });
   await app.consumer({ group: 'billing', topic, consumeFromWhere: 'first', handler: () => {} }).start();
   await Promise.all(
     range(5).map(() => app.producer().send({ topic, body: 'x', queue: { topic, brokerName: 'a', queueId: 0 } })),

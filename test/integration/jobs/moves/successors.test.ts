@@ -1,7 +1,7 @@
 /** A reminder that is sent after a change does not overtake those of its key and level that are still on their way. */
 import { describe, expect, test } from 'vitest';
 import { hasMoveMark } from '../../../../src/broker/moves/state/moved-batch.ts';
-import type { GroupPort } from '../../../../src/client/admin/every-group.ts';
+import type { Interceptor } from '../../../../src/client/admin/group-port.ts';
 import type { Carried } from '../../../../src/client/admin/topics/parcel-carrier.ts';
 import { TopicAdmin } from '../../../../src/client/admin/topics/topic-admin.ts';
 import { LedgerError } from '../../../../src/protocol/errors.ts';
@@ -76,15 +76,15 @@ test('a new home that has nothing to move holds its reminders while the old one 
   inLab(async (lab) => {
     const { send, expectInOrder } = await remindersIn(lab);
     await send(0);
-    const askLeader: GroupPort['askLeader'] = (brokerName, op, request, ...rest) =>
-      brokerName === 'a' && packs(op, request)
+    const intercept: Interceptor = (request, send) =>
+      request.brokerName === 'a' && packs(request.op, request.body)
         ? Promise.reject(new LedgerError('DISK_FULL'))
-        : lab.port.askLeader(brokerName, op, request, ...rest);
-    await expect(new TopicAdmin({ ...lab.port, askLeader }).update('j', { queues: 2 }, ['b'])).rejects.toThrow();
+        : send(request);
+    await expect(new TopicAdmin(lab.port.through(intercept)).update('j', { queues: 2 }, ['b'])).rejects.toThrow();
 
     await send(1);
     await lab.sleep(90_000);
-    const { stranded } = (await lab.port.askLeader('b', Op.diagnose, {}, 5_000)).body;
+    const { stranded } = (await lab.port.askLeader('b', Op.diagnose, {})).body;
     expect(stranded).toMatchObject([{ topic: 'j', isHeld: true, resume: 'ledgermq topic update j' }]);
 
     await lab.topics.update('j', {});
@@ -95,12 +95,10 @@ test('a move reports an obstacle that only the release in the new home meets', (
   inLab(async (lab) => {
     const { send, expectInOrder } = await remindersIn(lab);
     await send(0);
-    const askLeader: GroupPort['askLeader'] = (brokerName, op, request, ...rest) =>
-      releases(op, request)
-        ? Promise.reject(new LedgerError('DISK_FULL'))
-        : lab.port.askLeader(brokerName, op, request, ...rest);
+    const intercept: Interceptor = (request, send) =>
+      releases(request.op, request.body) ? Promise.reject(new LedgerError('DISK_FULL')) : send(request);
     const done: Carried[] = [];
-    await new TopicAdmin({ ...lab.port, askLeader }).move('j', 'b', (each) => each.isDone && done.push(each));
+    await new TopicAdmin(lab.port.through(intercept)).move('j', 'b', (each) => each.isDone && done.push(each));
     expect(done).toMatchObject([
       { from: 'a', delayedJobs: KEYS.length, obstacle: null },
       { from: 'b', obstacle: { code: 'DISK_FULL' }, resume: 'ledgermq topic update j' },
@@ -114,17 +112,18 @@ test('a move reports an obstacle that only the release in the new home meets', (
 test('a broker group below feature level 14 gets no job with the mark of a delay level', () =>
   inLab(
     async (lab) => {
-      for (const name of ['a', 'b']) await lab.port.askLeader(name, Op.featureLevelRaise, { level: 14 }, 5_000);
+      for (const name of ['a', 'b']) await lab.port.askLeader(name, Op.featureLevelRaise, { level: 14 });
       const { send, expectInOrder } = await remindersIn(lab);
       await send(0, [MOVING]);
       for (const queues of [2, 3]) await expect(lab.mortal(packs).update('j', { queues })).rejects.toThrow();
 
       const arePlain: boolean[] = [];
-      const askLeader: GroupPort['askLeader'] = (brokerName, op, request, timeoutMs, raw) => {
-        if (brokerName === 'c' && op === Op.moveJobsIn && raw !== undefined) arePlain.push(hasMoveMark(raw, 'plain'));
-        return lab.port.askLeader(brokerName, op, request, timeoutMs, raw);
+      const intercept: Interceptor = (request, send) => {
+        if (request.brokerName === 'c' && request.op === Op.moveJobsIn && request.sent !== undefined)
+          arePlain.push(hasMoveMark(request.sent, 'plain'));
+        return send(request);
       };
-      await new TopicAdmin({ ...lab.port, askLeader }).move('j', 'c');
+      await new TopicAdmin(lab.port.through(intercept)).move('j', 'c');
       expect(arePlain).toEqual([true]);
       await expectInOrder(1, [MOVING]);
       await expectNoHold(lab);
@@ -145,11 +144,11 @@ test.each<[string, Change]>([
     await lab.sleep(60_000);
 
     // The later reminders leave `b` before the earlier ones leave `a`.
-    const askLeader: GroupPort['askLeader'] = async (brokerName, op, request, ...rest) => {
-      if (brokerName === 'a' && packs(op, request)) await lab.sleep(3_000);
-      return lab.port.askLeader(brokerName, op, request, ...rest);
+    const intercept: Interceptor = async (request, send) => {
+      if (request.brokerName === 'a' && packs(request.op, request.body)) await lab.sleep(3_000);
+      return send(request);
     };
-    await change(new TopicAdmin({ ...lab.port, askLeader }));
+    await change(new TopicAdmin(lab.port.through(intercept)));
     await expectInOrder(2);
     await expectNoHold(lab);
   }),
@@ -205,8 +204,8 @@ test('a hold ends although the released reminders of a key that has come back ar
     await send(0, [MOVING]);
     await lab.sleep(31_000);
 
-    const askLeader: GroupPort['askLeader'] = (...request) => lab.sleep(30).then(() => lab.port.askLeader(...request));
-    await new TopicAdmin({ ...lab.port, askLeader }).update('j', {});
+    const intercept: Interceptor = (request, send) => lab.sleep(30).then(() => send(request));
+    await new TopicAdmin(lab.port.through(intercept)).update('j', {});
     await expectInOrder(1, [MOVING]);
     await expectNoHold(lab);
   }));
@@ -228,9 +227,8 @@ describe.each(['1s', '5ms'])('under steady traffic with a level of %s', (message
         await lab.sleep(300);
         await expect(change(lab.mortal(packs))).rejects.toThrow();
         await lab.sleep(1_500);
-        const askLeader: GroupPort['askLeader'] = (...request) =>
-          lab.sleep(30).then(() => lab.port.askLeader(...request));
-        await change(new TopicAdmin({ ...lab.port, askLeader }));
+        const intercept: Interceptor = (request, send) => lab.sleep(30).then(() => send(request));
+        await change(new TopicAdmin(lab.port.through(intercept)));
         await expectNoHold(lab);
 
         await lab.sleep(300);

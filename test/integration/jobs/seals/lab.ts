@@ -1,5 +1,6 @@
-import { type GroupPort, groupsOf } from '../../../../src/client/admin/every-group.ts';
-import { topicsOf } from '../../../../src/client/admin/topics/topic-admin.ts';
+import type { Interceptor } from '../../../../src/client/admin/group-port.ts';
+import { GroupPort } from '../../../../src/client/admin/group-port.ts';
+import { TopicAdmin, topicsOf } from '../../../../src/client/admin/topics/topic-admin.ts';
 import { closedIn, newestRecord, planUpdate } from '../../../../src/client/admin/topics/topic-plan.ts';
 import { TopicSpread } from '../../../../src/client/admin/topics/topic-spread.ts';
 import type { ReceivedMessage } from '../../../../src/client/message.ts';
@@ -13,10 +14,10 @@ export const range = (count: number) => Array.from({ length: count }, (_, i) => 
 
 function labOf(cluster: Cluster) {
   const core = openCore(cluster.options, 'test');
-  const port = groupsOf(core);
+  const port = new GroupPort(core);
   const topics = topicsOf(core);
   const ask = async <O extends RequestOp>(brokerName: string, op: O, body: Requests[O]) =>
-    (await port.askLeader(brokerName, op, body, 15_000)).body;
+    (await port.askLeader(brokerName, op, body)).body;
   return {
     ...cluster,
     app: cluster.client(),
@@ -26,17 +27,16 @@ function labOf(cluster: Cluster) {
     /** Commands that call `before` ahead of each seal and each record. */
     interrupted(before: (step: number, op: RequestOp) => unknown) {
       let step = 0;
-      const askLeader: GroupPort['askLeader'] = async (brokerName, op, ...rest) => {
-        if (op === Op.topicSeal || op === Op.topicPut) await before(step++, op);
-        return port.askLeader(brokerName, op, ...rest);
+      const intercept: Interceptor = async (request, send) => {
+        if (request.op === Op.topicSeal || request.op === Op.topicPut) await before(step++, request.op);
+        return send(request);
       };
-      return topicsOf(core, { ...port, askLeader });
+      return new TopicAdmin(port.through(intercept));
     },
     /** Commands whose requests pass through `rewrite`. */
     rewriting(rewrite: <Body extends object>(op: RequestOp, body: Body) => Body) {
-      const askLeader: GroupPort['askLeader'] = (brokerName, op, body, ...rest) =>
-        port.askLeader(brokerName, op, rewrite(op, body), ...rest);
-      return topicsOf(core, { ...port, askLeader });
+      const intercept: Interceptor = (request, send) => send({ ...request, body: rewrite(request.op, request.body) });
+      return new TopicAdmin(port.through(intercept));
     },
     async move(topic: string, to: string) {
       const described = await topics.describe([topic]);

@@ -2,10 +2,10 @@ import { describe, expect, test } from 'vitest';
 import type { Leadership } from '../../../../src/broker/context.ts';
 import { heardOf } from '../../../../src/broker/topics/topic-reconciler.ts';
 import { removeLostGroup } from '../../../../src/client/admin/topics/lost-group.ts';
-import { TopicAdmin } from '../../../../src/client/admin/topics/topic-admin.ts';
+import { TopicAdmin, topicsOf } from '../../../../src/client/admin/topics/topic-admin.ts';
 import { homeOf } from '../../../../src/client/admin/topics/topic-home.ts';
 import { planCreate } from '../../../../src/client/admin/topics/topic-plan.ts';
-import type { TopicPort } from '../../../../src/client/admin/topics/topic-records.ts';
+import type { ClientCore } from '../../../../src/client/client-core.ts';
 import { type ErrorCode, LedgerError } from '../../../../src/protocol/errors.ts';
 import type { RouteResponse } from '../../../../src/protocol/operations/routes.ts';
 import { Op, type Responses } from '../../../../src/protocol/operations.ts';
@@ -13,6 +13,7 @@ import type { AppliedTopic, TopicRecord } from '../../../../src/routing/records.
 import { resolveTopic } from '../../../../src/routing/topic-routes.ts';
 import { countingScheduler } from '../../../tools/support/counting-scheduler.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
+import { fakePort, type Leaders } from '../../../tools/support/fake-port.ts';
 import { FakeRoutes } from '../../../tools/support/fake-routes.ts';
 import { ORDERS, reconcilerOf } from '../../../tools/support/heard-topics.ts';
 import { SeededRandom } from '../../../tools/support/scripted-broker.ts';
@@ -116,28 +117,24 @@ function cluster() {
     defer: () => {},
   };
   let now = 0;
-  const port: TopicPort = {
-    clock,
-    random: new SeededRandom(),
-    brokerNames: async () => [...groups.keys()],
-    askLeader: async (brokerName, op, body) => {
-      const group = groups.get(brokerName);
-      if (group === undefined || down.has(brokerName)) throw new LedgerError('NO_ROUTE', brokerName);
-      const session = group.session();
-      const requestId = group.request(session, op, body);
-      group.replica.settle();
-      // Delayed messages are counted from files, which takes several turns.
-      for (let turn = 0; turn < 10 && !session.answers.has(requestId); turn++) await new Promise(setImmediate);
-      const answer = session.answers.get(requestId) as Responses[typeof op];
-      if (typeof answer === 'string') throw new LedgerError(answer as ErrorCode);
-      return { body: answer, raw: new Uint8Array(0) };
-    },
-    sleep: async (delayMs) => {
-      now += delayMs;
-      for (const group of groups.values()) group.clock.advance(delayMs);
-      settle();
-    },
+  const sleep = async (delayMs: number) => {
+    now += delayMs;
+    for (const group of groups.values()) group.clock.advance(delayMs);
+    settle();
   };
+  const askLeader: Leaders = async (brokerName, op, body) => {
+    const group = groups.get(brokerName);
+    if (group === undefined || down.has(brokerName)) throw new LedgerError('NO_ROUTE', brokerName);
+    const session = group.session();
+    const requestId = group.request(session, op, body);
+    group.replica.settle();
+    // Delayed messages are counted from files, which takes several turns.
+    for (let turn = 0; turn < 10 && !session.answers.has(requestId); turn++) await new Promise(setImmediate);
+    const answer = session.answers.get(requestId) as Responses[typeof op];
+    if (typeof answer === 'string') throw new LedgerError(answer as ErrorCode);
+    return { body: answer, raw: new Uint8Array(0) };
+  };
+  const port = fakePort([...groups.keys()], askLeader, { io: { clock, random: new SeededRandom() }, sleep });
   const group = (brokerName: string): BrokerHarness => groups.get(brokerName) as BrokerHarness;
   const placementOf = (brokerName: string) => group(brokerName).machine.topics.named('T')?.placement;
   const pass = (): void => {
@@ -211,7 +208,7 @@ describe('topics over several broker groups', () => {
   test('a reported topic is listed as unordered for a day, while it is normal', async () => {
     const { topics, port, group } = cluster();
     await topics.create('T', wanted, ['a']);
-    const report = (): Promise<unknown> => port.askLeader('a', Op.topicUnordered, { topic: 'T' }, 1_000);
+    const report = (): Promise<unknown> => port.askLeader('a', Op.topicUnordered, { topic: 'T' });
     const isListed = async (): Promise<boolean> => (await topics.describe(['T']))[0]?.unordered === true;
     expect(await isListed()).toBe(false);
     await report();
@@ -230,7 +227,7 @@ describe('topics over several broker groups', () => {
       const made = await Promise.all(Array.from({ length: 5 }, () => topics.create('T', wanted, names)));
       expect(made.map(({ groups }) => failed(groups))).toEqual(made.map(() => []));
       expect(new Set(made.map(({ record }) => record.topicId)).size).toBe(1);
-      expect(port.clock.monotonicMs()).toBe(0);
+      expect(port.core.io.clock.monotonicMs()).toBe(0);
     },
   );
 
@@ -238,13 +235,10 @@ describe('topics over several broker groups', () => {
     const { topics, port, group } = cluster();
     /** An operator whose change is sent after the others are done. */
     const late = async (others: () => Promise<unknown>): Promise<readonly string[]> => {
-      const slow: TopicPort = {
-        ...port,
-        askLeader: async (brokerName, op, body, timeoutMs) => {
-          if (op === Op.topicPut) await others();
-          return port.askLeader(brokerName, op, body, timeoutMs);
-        },
-      };
+      const slow = port.through(async (request, send) => {
+        if (request.op === Op.topicPut) await others();
+        return send(request);
+      });
       return failed((await new TopicAdmin(slow).update('T', { perm: 2 })).groups);
     };
     await topics.create('T', wanted, ['a']);
@@ -358,7 +352,7 @@ describe('topics over several broker groups', () => {
     const each = [1, 2].map((skip) => {
       const random = new SeededRandom();
       for (let i = 0; i < skip; i++) random.u32();
-      return new TopicAdmin({ ...port, random }).create('T', wanted);
+      return topicsOf({ ...port.core, io: { ...port.core.io, random } } as unknown as ClientCore).create('T', wanted);
     });
     for (const { groups } of await Promise.all(each)) expect(failed(groups)).toEqual([]);
     expect(placementOf('a')?.length).toBe(3);

@@ -1,28 +1,14 @@
 import { describe, expect, test } from 'vitest';
 import { Admin } from '../../../../src/client/admin/admin.ts';
-import type { ClientCore } from '../../../../src/client/client-core.ts';
 import { Warnings } from '../../../../src/client/warnings.ts';
-import { LedgerError } from '../../../../src/protocol/errors.ts';
 import { BrokerGroups } from '../../../tools/support/broker-groups.ts';
 
 /** Two broker groups with the topic `orders`, the consumer group `billing` and the user `ann`. */
 async function cluster(): Promise<{ groups: BrokerGroups; admin: Admin; warnings: string[] }> {
   const groups = new BrokerGroups('a', 'b');
-  const port = groups.port();
   const warnings: string[] = [];
-  const core = {
-    io: port,
-    sleep: port.sleep,
-    askLeader: port.askLeader,
-    router: {
-      find: () => Promise.reject(new LedgerError('NO_ROUTE')),
-      findBrokerNames: port.brokerNames,
-      findBrokers: async () => [{ brokerName: 'a' }, { brokerName: 'b' }],
-      brokers: [],
-    },
-    warnings: new Warnings(port.clock, { warn: (text) => void warnings.push(text) }),
-  };
-  const admin = new Admin(core as unknown as ClientCore);
+  const { core } = groups.port({ warnings: new Warnings(groups.clock, { warn: (text) => void warnings.push(text) }) });
+  const admin = new Admin(core);
   await admin.createTopic('orders', { queues: 1 });
   await admin.resetOffsets('billing', 'orders', 'first');
   await admin.users().create('ann');

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { TopicAdmin } from '../../../../../src/client/admin/topics/topic-admin.ts';
-import type { TopicPort } from '../../../../../src/client/admin/topics/topic-records.ts';
 import { Op, type RequestOp } from '../../../../../src/protocol/operations.ts';
+import { fakePort } from '../../../../tools/support/fake-port.ts';
 
 /** The leader of a broker group without topics, which reports these numbers of waiting messages. */
 function leader(waiting: {
@@ -16,11 +16,7 @@ function leader(waiting: {
     [Op.delayList]: { timers: waiting.timers ?? 0, levels: [{ pending: 0 }, { pending: waiting.pending ?? 0 }] },
     [Op.transactionList]: { total: waiting.halves ?? 0, halves: [] },
   };
-  const port = {
-    askLeader: async (_: string, op: RequestOp) => ({ body: answers[op] ?? {} }),
-    brokerNames: async () => ['a'],
-  };
-  return new TopicAdmin(port as unknown as TopicPort);
+  return new TopicAdmin(fakePort(['a'], async (_, op) => ({ body: answers[op] ?? {} })));
 }
 
 describe('a broker group that is removed', () => {

@@ -20,7 +20,7 @@ beforeEach(async () => {
   await fake.withTopic('T', QUEUE_IDS.length);
   const route = { placement: BROKER_GROUPS.map((brokerName) => ({ brokerName, queues: QUEUE_IDS.length })) };
   cluster = {
-    core: { ...fake.groups.port(), router: { findToSend: async () => ({ route }) } },
+    core: { ...fake.groups.port().core, router: { findToSend: async () => ({ route }) } },
   } as unknown as GatewayCluster;
 });
 
