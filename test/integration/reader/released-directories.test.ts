@@ -26,6 +26,7 @@ import { cli } from '../../unit/cli/run.ts';
 import { RELEASES, type Release, unpackData } from '../upgrade/builds.ts';
 import { MESSAGES, messageOf, QUEUES, queueOf } from '../upgrade/data-content.ts';
 import type { KeptIds } from '../upgrade/data-features.ts';
+import { LINE } from '../upgrade/data-level-14.ts';
 import { factsOf } from '../upgrade/pinned-files.ts';
 
 const SLOW = { timeout: 120_000 };
@@ -75,7 +76,8 @@ test.each(RELEASES)(
     const inspected = await cli(['log', 'inspect', data, '--json']);
     expect(inspected.exit).toBe(0);
     const [report] = JSON.parse(inspected.stdout).logs as [LogReport];
-    expect(report).toMatchObject({ gaps: [], faults: [], state: { featureLevel: release.level, openTransactions: 1 } });
+    const openTransactions = release.level >= 14 ? 1 + LINE.length : 1;
+    expect(report).toMatchObject({ gaps: [], faults: [], state: { featureLevel: release.level, openTransactions } });
     expect(report.comparedSnapshots).toBeGreaterThan(0);
     expect((await cli(['log', 'inspect', data])).stdout).toMatch(/^damage +none\n[\s\S]*^orders +\d+ +3 +4500 +0$/m);
 

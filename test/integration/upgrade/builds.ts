@@ -19,7 +19,7 @@ export interface Release {
 
 const releaseOf = (level: number): Release => ({ name: `level-${level}`, level });
 
-export const RELEASES: readonly Release[] = [6, 7, 8, 9, 10, 11, 12, 13].map(releaseOf);
+export const RELEASES: readonly Release[] = [6, 7, 8, 9, 10, 11, 12, 13, 14].map(releaseOf);
 
 // Only these releases have a pinned build.
 /** 0.1.0, whose state machine is the model of today's. */

@@ -44,6 +44,14 @@ import {
   type Level13Ids,
   LONGEST_DELAY_MS,
 } from './data-level-13.ts';
+import {
+  checkLevel14,
+  expectLevel14In,
+  finishLevel14,
+  LEVEL_14_TOPICS,
+  type Level14Ids,
+  LINE,
+} from './data-level-14.ts';
 import { factsOf } from './pinned-files.ts';
 
 const idsOf = ({ name }: Release): unknown => factsOf(`${name}-data`);
@@ -77,7 +85,7 @@ async function checkContent(client: LedgerClient, topics: readonly string[]): Pr
   );
 }
 
-async function checkFeatures(client: LedgerClient, kept: KeptIds): Promise<void> {
+async function checkFeatures(client: LedgerClient, kept: KeptIds, level: number): Promise<void> {
   const admin = client.admin();
   expect((await admin.message(kept.delayed)).text()).toBe('delayed');
   expect((await admin.message(kept.retried)).text()).toBe('fails');
@@ -85,6 +93,7 @@ async function checkFeatures(client: LedgerClient, kept: KeptIds): Promise<void>
   for await (const letter of admin.deadLetters(GROUPS.dead)) letters.push(`${letter.msgId} ${letter.message.text()}`);
   expect(letters).toEqual([`${kept.dead} fails`]);
   expect(await admin.pendingTransactions()).toMatchObject([
+    ...(level >= 14 ? LINE.map(() => ({ topic: LEVEL_14_TOPICS.lines })) : []),
     { producerGroup: 'tills', topic: 'features', msgId: kept.half },
   ]);
   expect((await admin.quotas()).quotas).toMatchObject([{ name: 'nobody-*', ...QUOTA }]);
@@ -163,6 +172,7 @@ async function finishAll(client: LedgerClient, release: Release): Promise<void> 
   if (level >= 11) await finishLevel11(client, idsOf(release) as Level11Ids);
   if (level >= 12) await finishLevel12(client);
   if (level >= 13) await finishLevel13(client, idsOf(release) as Level13Ids);
+  if (level >= 14) await finishLevel14(client, idsOf(release) as Level14Ids);
 }
 
 async function checkAll(client: LedgerClient, endpoint: string, release: Release): Promise<void> {
@@ -173,12 +183,13 @@ async function checkAll(client: LedgerClient, endpoint: string, release: Release
     ...(level >= 11 ? Object.values(LEVEL_11_TOPICS) : []),
     ...(level >= 12 ? Object.values(LEVEL_12_TOPICS) : []),
     ...(level >= 13 ? Object.values(LEVEL_13_TOPICS) : []),
+    ...(level >= 14 ? Object.values(LEVEL_14_TOPICS) : []),
     ...(level >= 7 ? ['level-7'] : []),
     ...(level >= 8 ? Object.values(LEVEL_8_TOPICS) : []),
     ...(level >= 9 ? Object.values(LEVEL_9_TOPICS) : []),
     'orders',
   ]);
-  await checkFeatures(client, idsOf(release) as KeptIds);
+  await checkFeatures(client, idsOf(release) as KeptIds, level);
   if (level >= 7) await checkLevel7(endpoint, idsOf(release) as Level7Ids);
   if (level >= 8) await checkLevel8(client, idsOf(release) as Level8Ids);
   if (level >= 9) await checkLevel9(client, idsOf(release) as Level9Ids);
@@ -186,6 +197,7 @@ async function checkAll(client: LedgerClient, endpoint: string, release: Release
   if (level >= 11) await checkLevel11(client, idsOf(release) as Level11Ids);
   if (level >= 12) await checkLevel12(client, idsOf(release) as Level12Ids);
   if (level >= 13) await checkLevel13(client, idsOf(release) as Level13Ids);
+  if (level >= 14) await checkLevel14(client, endpoint, idsOf(release) as Level14Ids);
 }
 
 /**
@@ -234,7 +246,8 @@ test.each(RELEASES)(
     expect(hasReusedSegment(dataDir)).toBe(release.level === 7 || release.level === 8);
     expect(hasCompressedSegment(dataDir) && !hasFirstSegment(dataDir)).toBe(release.level >= 9);
     if (release.level >= 12) await expectLevel12In(dataDir);
-    if (release.level >= 13) await expectLevel13In(dataDir, idsOf(release) as Level13Ids);
+    if (release.level >= 13) await expectLevel13In(dataDir, idsOf(release) as Level13Ids, release.level);
+    if (release.level >= 14) await expectLevel14In(dataDir, idsOf(release) as Level14Ids);
     for (const added of [0, 1]) {
       await start(replica);
       await until(

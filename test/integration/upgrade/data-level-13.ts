@@ -75,8 +75,8 @@ async function leaveLetters(client: LedgerClient): Promise<string[]> {
   return DYING_JOBS.map((offset) => added[offset]?.msgId as string);
 }
 
-/** Without these, the other checks could pass on copies of whole batches. */
-export async function expectLevel13In(dataDir: string, { remindedFromMs }: Level13Ids): Promise<void> {
+/** Without these, the other checks could pass on copies of whole batches. @param level of the directory */
+export async function expectLevel13In(dataDir: string, { remindedFromMs }: Level13Ids, level: number): Promise<void> {
   const { timers, topics } = await storedState(dataDir);
   const letters = topics.named(`%DLQ%${LEVEL_13_TOPICS.letters}`)?.queues[0]?.retained;
   expect(letters?.messages).toBe(DYING_JOBS.length);
@@ -84,7 +84,8 @@ export async function expectLevel13In(dataDir: string, { remindedFromMs }: Level
 
   const farBuckets = timers.wheel.buckets(bucketOf(remindedFromMs + MAX_DELAY_MS));
   expect(farBuckets.map((bucket) => timers.wheel.pendingIn(bucket))).toEqual([2, 1]);
-  expect(timers.cancelled.messages).toBe(0);
+  // From level 14 on, a later segment has a delayed job that was replaced.
+  expect(timers.cancelled.messages).toBe(level >= 14 ? 1 : 0);
 }
 
 export async function checkLevel13(client: LedgerClient, ids: Level13Ids): Promise<void> {

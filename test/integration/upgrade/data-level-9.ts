@@ -18,6 +18,10 @@ export const QUIET_BODIES = Array.from({ length: 4_200 }, (_, number) => `quiet 
 export const BACKLOG_AGE_MS = 4 * 86_400_000;
 
 const segmentsOf = (dataDir: string): string[] => readdirSync(join(dataDir, 'commitlog'));
+export const lastSegmentOf = (dataDir: string): string | undefined =>
+  segmentsOf(dataDir)
+    .toSorted((a, b) => a.localeCompare(b))
+    .at(-1);
 export const hasCompressedSegment = (dataDir: string): boolean =>
   segmentsOf(dataDir).some((name) => name.endsWith('.zst'));
 export const hasFirstSegment = (dataDir: string): boolean =>

@@ -25,7 +25,7 @@ export const EVENTS = {
 export const SEALED = { group: 'tracking', topic: 'parcels', ordered: 'key', consumeFromWhere: 'first' } as const;
 export const SEALED_KEYS = Array.from({ length: 8 }, (_, number) => `parcel-${number}`);
 
-/** The same for a stream, whose topic has got its queue without `--keep-order`. */
+/** The same for a stream. Its seal is lenient only at level 13, where the command had no `--keep-order`. */
 export const LENIENT = { group: 'booking', topic: 'invoices', ordered: true, consumeFromWhere: 'first' } as const;
 
 /** It has moved from `a` to `b`. */

@@ -2,10 +2,10 @@ import type { LedgerClient } from '../../../src/index.ts';
 import { until } from '../e2e/test-cluster.ts';
 
 /**
- * Content of the directories that 0.7.0 wrote while its feature level was held. Each has the same work several times,
- * in a topic for each way in which a replica finds it again.
+ * Content of the directories that 0.7.0 and 0.8.0 wrote while their feature level was held. Each has the same work
+ * several times, in a topic for each way in which a replica finds it again.
  */
-export const HELD_LEVELS = [1, 6, 7, 8, 9, 10, 11, 12] as const;
+export const HELD_LEVELS = [1, 6, 7, 8, 9, 10, 11, 12, 13] as const;
 
 /** Its segment is deleted, so only the copies of its delayed messages are left. */
 export const TRIMMED = 'trimmed';

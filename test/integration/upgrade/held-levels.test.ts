@@ -22,7 +22,7 @@ import { factsOf, unpack } from './pinned-files.ts';
 const queueOf = (topic: string) => ({ topic, brokerName: 'a', queueId: 0 });
 const sorted = (lines: readonly string[]): string[] => lines.toSorted((a, b) => a.localeCompare(b));
 
-/** Today's state machine must come to the states that 0.7.0 has saved. */
+/** Today's state machine must come to the states that the release has saved. */
 async function expectSoundLog(dataDir: string, featureLevel: number): Promise<void> {
   const [report] = JSON.parse((await cli(['log', 'inspect', dataDir, '--json'])).stdout).logs as [LogReport];
   expect(report).toMatchObject({ gaps: [], faults: [], state: { featureLevel } });
@@ -82,7 +82,7 @@ async function finishWork(client: LedgerClient, topic: string): Promise<void> {
 }
 
 test.each(HELD_LEVELS)(
-  'a directory that 0.7.0 held at level %i, killed with -9, is raised, and everything that waited in it arrives',
+  'a directory that was held at level %i, killed with -9, is raised, and everything that waited in it arrives',
   async (level) => {
     await using replica = await OneReplica.make();
     unpack(`held-${level}`, replica.dir);

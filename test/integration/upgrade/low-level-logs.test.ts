@@ -1,16 +1,16 @@
 /**
- * Logs that 0.7.0's leader wrote below feature level 13, some of them across a raise. Today's leader writes no such
- * entries, but new replicas, standbys and restores still apply them.
+ * Logs that a release's leader wrote below its newest feature level, some of them across a raise. Later leaders write
+ * no such entries, but new replicas, standbys and restores still apply them.
  */
 import { readFileSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';
-import { expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
 import type { EntryType } from '../../../src/replica/types.ts';
 import { MemoryIds, MemoryQueues } from '../../tools/support/fake-stores.ts';
 import { pinnedPath } from './pinned-files.ts';
 
-/** Bytes are in base64. The digest is that of 0.7.0 after the entry. */
+/** Bytes are in base64. The digest is that of the release after the entry. */
 type PinnedEntry = [
   term: number,
   type: EntryType,
@@ -28,11 +28,11 @@ interface PinnedLog {
   readonly brokerName: string;
   readonly segmentBytes: number;
   readonly entries: readonly PinnedEntry[];
-  /** The state of 0.7.0 after the last entry. */
+  /** The state of the release after the last entry. */
   readonly snapshot: string;
 }
 
-const LOGS = JSON.parse(gunzipSync(readFileSync(pinnedPath('low-level-logs.json.gz'))).toString()) as PinnedLog[];
+const logsIn = (file: string): PinnedLog[] => JSON.parse(gunzipSync(readFileSync(pinnedPath(file))).toString());
 
 /** @param restarts whether each entry is applied by a new state machine, which has restored the former one's snapshot */
 function replay({ brokerName, segmentBytes, entries }: PinnedLog, restarts: boolean): BrokerStateMachine {
@@ -58,7 +58,12 @@ function replay({ brokerName, segmentBytes, entries }: PinnedLog, restarts: bool
   return machine;
 }
 
-test.each(LOGS)('a log gives the states of 0.7.0, also across restarts: $title', (log) => {
-  for (const restarts of [false, true])
-    expect(Buffer.from(replay(log, restarts).snapshot()).toString('base64')).toBe(log.snapshot);
+describe.each([
+  ['0.7.0', 'low-level-logs.json.gz'],
+  ['0.8.0', 'level-13-logs.json.gz'],
+])('of %s', (_, file) => {
+  test.each(logsIn(file))('a log gives the states of the release, also across restarts: $title', (log) => {
+    for (const restarts of [false, true])
+      expect(Buffer.from(replay(log, restarts).snapshot()).toString('base64')).toBe(log.snapshot);
+  });
 });

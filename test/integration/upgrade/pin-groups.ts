@@ -1,6 +1,6 @@
 /**
  * Usage: node test/integration/upgrade/pin-groups.ts BUILD. Creates builds/BUILD-groups.tar.gz: the directories of two
- * broker groups of that build after a SIGKILL, with a shift, seals and a moved queue.
+ * broker groups of that build after a SIGKILL, with a shift, seals, moved queues and keys, and a given-up group.
  */
 import { execFileSync } from 'node:child_process';
 import { cpSync, readdirSync, renameSync, rmSync } from 'node:fs';
@@ -19,11 +19,12 @@ import {
   SEALED_KEYS,
   SHIFTED_QUEUE,
 } from './groups-content.ts';
+import { giveUpGroup, moveKeys, moveSchedule } from './groups-level-14.ts';
 import { pin } from './pinned-files.ts';
 import { TwoGroups } from './two-groups.ts';
 
 const release = RELEASES.find(({ name }) => name === process.argv[2]);
-if (release === undefined) throw new Error('name the build of the newest release, such as level-13');
+if (release === undefined) throw new Error('name the build of the newest release, such as level-14');
 await using groups = await TwoGroups.make();
 const build = unpackBuild(release, groups.dir);
 
@@ -66,11 +67,11 @@ async function createInA(client: LedgerClient, topic: string): Promise<void> {
 }
 
 /** Gives the topic a queue in `b`, between two messages of each key. */
-async function growIntoB(client: LedgerClient, topic: string, ...flags: string[]): Promise<void> {
+async function growIntoB(client: LedgerClient, topic: string): Promise<void> {
   const sendAll = (body: string) =>
     client.producer().sendMany(SEALED_KEYS.map((orderingKey) => ({ topic, body, orderingKey })));
   await sendAll('older');
-  operate('topic', 'update', topic, '--group', 'b', '--queues', '1', ...flags);
+  operate('topic', 'update', topic, '--group', 'b', '--queues', '1');
   await sendAll('newer');
 }
 
@@ -83,7 +84,7 @@ async function seal(client: LedgerClient): Promise<number> {
   await first?.ack();
   await worker.close();
 
-  await growIntoB(client, SEALED.topic, '--keep-order');
+  await growIntoB(client, SEALED.topic);
   return first?.receipt.checkpoint as number;
 }
 
@@ -97,7 +98,7 @@ async function sealLeniently(client: LedgerClient): Promise<number> {
   await token.promise;
   await consumer.close();
 
-  await growIntoB(client, LENIENT.topic, '--yes');
+  await growIntoB(client, LENIENT.topic);
   return await token.promise;
 }
 
@@ -135,7 +136,10 @@ async function beginSegments(client: LedgerClient): Promise<void> {
 const shift = await loseEnd();
 await groups.start(build.program);
 await groups.untilAcquainted();
+await giveUpGroup(groups, build);
 const client = connect(groups.endpoints);
+await moveKeys(client, operate);
+await moveSchedule(client, operate);
 const pinned: PinnedGroups = {
   shift,
   lastToken: await seal(client),

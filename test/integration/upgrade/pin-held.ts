@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { MIB, until } from '../e2e/test-cluster.ts';
-import { clientOf, EIGHTH_RELEASE, raiseWith, shiftedClock, unpackBuild } from './builds.ts';
+import { clientOf, EIGHTH_RELEASE, NINTH_RELEASE, raiseWith, shiftedClock, unpackBuild } from './builds.ts';
 import { BACKLOG_AGE_MS, hasFirstSegment } from './data-level-9.ts';
 import {
   BUSY_TOPICS,
@@ -17,8 +17,8 @@ import { OneReplica } from './one-replica.ts';
 import { pin } from './pinned-files.ts';
 
 /**
- * Usage: node test/integration/upgrade/pin-held.ts LEVEL. Creates builds/held-LEVEL.tar.gz: the data directory of 0.7.0
- * after a SIGKILL, with its feature level held.
+ * Usage: node test/integration/upgrade/pin-held.ts LEVEL. Creates builds/held-LEVEL.tar.gz: a data directory after a
+ * SIGKILL, with its feature level held. 0.8.0 writes that of level 13, and 0.7.0 the lower ones.
  */
 const level = HELD_LEVELS.find((each) => each === Number(process.argv[2]));
 if (level === undefined) throw new Error(`name one of these levels: ${HELD_LEVELS.join(', ')}`);
@@ -26,7 +26,7 @@ const [saved, logged] = BUSY_TOPICS;
 const TIMEOUT_MS = 120_000;
 
 const replica = await OneReplica.make(['--snapshot-interval-bytes', '16MiB']);
-const build = unpackBuild(EIGHTH_RELEASE, replica.dir);
+const build = unpackBuild(level < EIGHTH_RELEASE.level ? EIGHTH_RELEASE : NINTH_RELEASE, replica.dir);
 await replica.start(build.program, { ...shiftedClock(-BACKLOG_AGE_MS), LEDGERMQ_FEATURE_LEVEL_AUTO_RAISE: 'off' });
 if (level > 1) raiseWith(build, [replica.endpoint], level);
 const client = new (clientOf(build))({ endpoints: replica.endpoint, logger: false });

@@ -12,7 +12,7 @@ import { UpgradeGroup } from './upgrade-group.ts';
  * write.
  */
 const release = RELEASES.find(({ name }) => name === process.argv[2]);
-if (release === undefined) throw new Error('name the build of the newest release, such as level-13');
+if (release === undefined) throw new Error('name the build of the newest release, such as level-14');
 await using group = await UpgradeGroup.make();
 const pinned = unpackBuild(release, group.dir);
 await group.start(pinned.program);

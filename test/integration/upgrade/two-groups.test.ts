@@ -18,6 +18,7 @@ import {
   SEALED_KEYS,
   SHIFTED_QUEUE,
 } from './groups-content.ts';
+import { checkLevel14, expectKeysFollowed, expectLevel14In } from './groups-level-14.ts';
 import { factsOf, unpack } from './pinned-files.ts';
 import { storedState } from './stored-state.ts';
 import { TwoGroups } from './two-groups.ts';
@@ -143,6 +144,7 @@ test.each(RELEASES.filter(({ level }) => level >= 12))(
     await using groups = await TwoGroups.make(shiftedClock(pinned.writtenAtMs + 60_000 - Date.now()));
     unpack(`${name}-groups`, groups.dir);
     await expectPinnedStates(groups, pinned, level);
+    if (level >= 14) await expectLevel14In(groups);
 
     await groups.start(TODAYS_PROGRAM);
     await groups.untilAcquainted();
@@ -161,5 +163,20 @@ test.each(RELEASES.filter(({ level }) => level >= 12))(
     if (pinned.lastStreamToken !== undefined) await passLenientSeal(client, pinned.lastStreamToken);
     await passSeal(client, pinned);
     await finishMove(client, pinned);
+    if (level >= 14) await checkLevel14(client, groups);
+  },
+);
+
+test.each(RELEASES.filter(({ level }) => level >= 14))(
+  'the delayed messages of $name arrive in the broker groups to which their keys have moved',
+  async ({ name }) => {
+    const { writtenAtMs } = factsOf<PinnedGroups>(`${name}-groups`);
+    await using groups = await TwoGroups.make(shiftedClock(writtenAtMs + DELAY_MS - Date.now()));
+    unpack(`${name}-groups`, groups.dir);
+    await groups.start(TODAYS_PROGRAM);
+    await groups.untilAcquainted();
+
+    await using client = new LedgerClient({ endpoints: groups.endpoints });
+    await expectKeysFollowed(client);
   },
 );

@@ -14,8 +14,10 @@ export class TwoGroups {
   readonly dir = mkdtempSync(join(tmpdir(), 'ledgermq-groups-'));
   readonly a: LocalReplica;
   readonly b: LocalReplica;
+  readonly env: Readonly<Record<string, string>>;
 
   private constructor(basePort: number, env: Readonly<Record<string, string>>) {
+    this.env = env;
     const seeds = `${HOST}:${basePort},${HOST}:${basePort + PORT_STRIDE}`;
     const replicaOf = (brokerName: string, port: number): LocalReplica => {
       const dataDir = join(this.dir, brokerName);
