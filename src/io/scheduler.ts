@@ -35,6 +35,11 @@ export interface Scheduler extends Budget {
    */
   pause(priority: Priority): Promise<void>;
   /**
+   * Like pause(), before a large step whose cost comes later, such as the proposal of a large entry. No other paused
+   * loop of this priority resumes behind it in that turn.
+   */
+  ownTurn(priority: Priority): Promise<void>;
+  /**
    * Calls back after the sockets that were ready in this turn, before the waiting tasks and whatever the budget. Calls
    * keep their order.
    */

@@ -81,7 +81,7 @@ export class LevelDelivery implements ProposalSource {
     if (typeof found !== 'number') await found;
     const isLarge = this.#areManyDue(read);
     if (isLarge) {
-      await this.#context.scheduler.pause('request');
+      await this.#context.scheduler.ownTurn('request');
       if (!this.#continuesAt(from)) return true;
       found = queue.index.readUnits(from, REFERENCES_PER_ENTRY, read);
       if (typeof found !== 'number') await found;
@@ -92,7 +92,8 @@ export class LevelDelivery implements ProposalSource {
     const ready = Array.isArray(references) ? references : await references;
     const held = this.#context.state.keyMoves.holds.size > 0 ? await this.#heldOf(ready) : null;
     // The reads of several levels can end in the same turn.
-    if (isLarge && (typeof found !== 'number' || ready !== references)) await this.#context.scheduler.pause('request');
+    if (isLarge && (typeof found !== 'number' || ready !== references))
+      await this.#context.scheduler.ownTurn('request');
     if (!this.#continuesAt(from)) return true;
 
     const behindWheel = this.#countBehindWheel(read, ready);

@@ -90,7 +90,7 @@ test('the search for start offsets in a large group has its own turns, before th
   const session = leader.session();
   const request = { group: 'g', member: 'm', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 10_000 } as const;
   const id = leader.request(session, Op.groupJoin, { ...request, begin: { from: 'first', timeMs: 0 } });
-  const pauses = vi.spyOn(leader.scheduler, 'pause').mock;
+  const pauses = vi.spyOn(leader.scheduler, 'ownTurn').mock;
   const progress: unknown[] = [];
   for (let pause = 1; pause <= 3; pause++) {
     while (pauses.calls.length < pause && !session.answers.has(id)) {
@@ -195,7 +195,7 @@ test('a queue that is added in the turn between the last search and the answer g
       await nextTurn();
     }
   };
-  const pauses = vi.spyOn(leader.scheduler, 'pause').mock;
+  const pauses = vi.spyOn(leader.scheduler, 'ownTurn').mock;
   while (pauses.calls.length < 2 && !session.answers.has(id)) await turn();
   expect([leader.machine.groups.named('g')?.offsets.size, session.answers.has(id)]).toEqual([QUEUES, false]);
   leader.ask(leader.session(), Op.topicPut, changedTopic(leader, 'T', { queues: QUEUES + 1 }));

@@ -16,7 +16,7 @@ function world() {
     deferred = [];
     for (const callback of due) {
       callback();
-      for (let i = 0; i < 5; i++) await null;
+      for (let i = 0; i < 5 * ROWS_PER_TURN; i++) await null;
     }
     return done.splice(0).join('');
   };
@@ -143,6 +143,19 @@ test.each([
       }
     })();
   expect(await turn()).toHaveLength(rows);
+});
+
+test('many paused loops resume in one turn, as far as its budget goes', async () => {
+  const { scheduler, done, turn } = world();
+  for (let loop = 0; loop < 100; loop++) void scheduler.pause('request').then(() => done.push('p'));
+  expect([await turn(), await turn()]).toEqual(['p'.repeat(ROWS_PER_TURN), 'p'.repeat(100 - ROWS_PER_TURN)]);
+});
+
+test('no loop resumes behind one that needs a turn of its own', async () => {
+  const { scheduler, done, turns } = world();
+  for (const name of 'pOOpp')
+    void (name === 'O' ? scheduler.ownTurn('request') : scheduler.pause('request')).then(() => done.push(name));
+  expect(await turns()).toEqual(['pO', 'O', 'pp']);
 });
 
 test('calls for the end of a turn come before waiting tasks, and those of a task come in the same turn', async () => {
