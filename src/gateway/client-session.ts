@@ -12,6 +12,7 @@ import { encodeLargeFrame } from '../protocol/large-frame.ts';
 import type { BodyCodec } from '../protocol/operations/operation.ts';
 import {
   isPoll,
+  isWait,
   Op,
   operationOf,
   PUSHES,
@@ -30,6 +31,17 @@ import type { GatewayLimits } from './limits.ts';
 import type { Traffic } from './traffic.ts';
 
 const NO_FRAME = new Uint8Array(0);
+
+/**
+ * Unanswered requests are limited by their kind, so that none can displace another. Pulls and pops may be parked, and
+ * so may the waits for the ends of jobs. Sends, heartbeats and commits are among the others.
+ */
+export type RequestKind = 'pulls and pops' | 'waits for results' | 'requests';
+
+export function kindOf({ op, body }: Request): RequestKind {
+  if (isPoll(op)) return 'pulls and pops';
+  return isWait(op, body) ? 'waits for results' : 'requests';
+}
 
 /** Callbacks from a session to its gateway. */
 export interface SessionOwner {
@@ -71,8 +83,8 @@ export class ClientSession implements Session {
   readonly #connection: FrameConnection;
   readonly #owner: SessionOwner;
   /** Unanswered requests, with the size of their raw bytes. admit() bounds their number. */
-  readonly #pending = new Map<number, Asked & { readonly rawBytes: number }>();
-  #pendingPolls = 0;
+  readonly #pending = new Map<number, Asked & { readonly rawBytes: number; readonly kind: RequestKind }>();
+  readonly #pendingCounts: Record<RequestKind, number> = { 'pulls and pops': 0, 'waits for results': 0, requests: 0 };
   #pendingRawBytes = 0;
   #isWindowFull = false;
   #paused = false;
@@ -173,9 +185,17 @@ export class ClientSession implements Session {
     return this.#paused;
   }
 
-  /** Whether the pull or pop that was admitted last may wait for messages. */
-  get mayPollWait(): boolean {
-    return this.#pendingPolls <= this.#owner.limits.maxConnectionRequests;
+  /** Whether the request of this kind that was admitted last must be answered at once, although it asks to wait. */
+  mayNotWait(kind: RequestKind): boolean {
+    return this.#pendingCounts[kind] > this.#owner.limits.maxConnectionRequests;
+  }
+
+  /**
+   * The limit of unanswered requests of a kind. It is twice the number that may be parked: otherwise idle queues would
+   * leave no capacity for reading further queues.
+   */
+  maxPending(kind: RequestKind): number {
+    return (kind === 'requests' ? 1 : 2) * this.#owner.limits.maxConnectionRequests;
   }
 
   /** Passes a frame from the client to the receiver, in this turn or a later one. */
@@ -183,22 +203,14 @@ export class ClientSession implements Session {
     if (!this.#backlog.receive(frame)) this.#owner.traffic.framesPostponed++;
   }
 
-  /**
-   * Registers a request. Pulls and pops are counted separately, so that they cannot displace sends, heartbeats and
-   * commits. Only half of them may wait: otherwise idle queues would leave no capacity for reading further queues.
-   * @returns why it is refused, or null
-   */
-  admit({ requestId, op, body, raw }: Request): ErrorCode | null {
+  /** Registers a request. @returns why it is refused, or null */
+  admit({ requestId, op, body, raw }: Request, kind: RequestKind): ErrorCode | null {
     // The client could not distinguish two answers with the same id.
     if (this.#pending.has(requestId)) return 'BAD_REQUEST';
-    const { maxConnectionRequests } = this.#owner.limits;
-    const isFull = isPoll(op)
-      ? this.#pendingPolls >= 2 * maxConnectionRequests
-      : this.#pending.size - this.#pendingPolls >= maxConnectionRequests;
-    if (isFull) return 'TOO_MANY';
+    if (this.#pendingCounts[kind] >= this.maxPending(kind)) return 'TOO_MANY';
 
-    this.#pending.set(requestId, { op, body, rawBytes: raw.length });
-    if (isPoll(op)) this.#pendingPolls++;
+    this.#pending.set(requestId, { op, body, rawBytes: raw.length, kind });
+    this.#pendingCounts[kind]++;
     this.#pendingRawBytes += raw.length;
     if (!this.#isWindowFull && this.#pendingRawBytes > this.#owner.limits.sendWindowBytes) {
       this.#isWindowFull = true;
@@ -327,7 +339,6 @@ export class ClientSession implements Session {
     this.#owner.largeResponses.forget(this);
     this.#frames.clear();
     this.#pending.clear();
-    this.#pendingPolls = 0;
     this.#pendingRawBytes = 0;
   }
 
@@ -366,9 +377,9 @@ export class ClientSession implements Session {
   #settle(requestId: number): Asked | null {
     const request = this.#pending.get(requestId);
     if (request === undefined) return null;
-    const { op, rawBytes } = request;
+    const { kind, rawBytes } = request;
     this.#pending.delete(requestId);
-    if (isPoll(op)) this.#pendingPolls--;
+    this.#pendingCounts[kind]--;
     this.#pendingRawBytes -= rawBytes;
     // Resume only at half the window: resuming at each answer would read one frame at a time.
     if (this.#isWindowFull && this.#pendingRawBytes <= this.#owner.limits.sendWindowBytes / 2) {

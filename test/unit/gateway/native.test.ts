@@ -310,6 +310,24 @@ describe('native gateway: flow control', () => {
     expect(broker.requests.map((request) => request.requestId)).toEqual([2, 3, 4]);
   });
 
+  test('waits for results have their own bound, and take no place from other requests', async () => {
+    const { client, broker } = await world({ maxConnectionRequests: 2 });
+    const connection = client();
+    read(connection);
+    const wait = { topic: 't', group: 'g', ids: [], wantsResults: true, waitMs: 500 };
+    for (const id of [2, 3, 4, 5, 6]) connection.receive(encodeRequest(Op.jobOutcomes, id, 0, wait));
+    for (const id of [7, 8]) connection.receive(encodeRequest(Op.ping, id, 0, {}));
+    expect(read(connection)).toMatchObject([{ kind: 'error', requestId: 6, error: ERRORS.TOO_MANY.number }]);
+    expect(broker.requests.map(({ body }) => ('waitMs' in body ? body.waitMs : 'ping'))).toEqual([
+      500,
+      500,
+      0,
+      0,
+      'ping',
+      'ping',
+    ]);
+  });
+
   test('pulls have their own bound: beyond it they do not wait, and beyond twice that they are refused', async () => {
     const { client, broker } = await world({ maxConnectionRequests: 2 });
     const connection = client();
