@@ -5,8 +5,8 @@ import type { PropertyList } from '../protocol/properties.ts';
 import type { RequestKey } from '../protocol/request-key.ts';
 import { backoffMs } from './backoff.ts';
 import type { Connections } from './connections.ts';
-import { DeadlineTimer } from './deadline-timer.ts';
-import { ANSWER_GRACE_MS, type ClientIo, type Deadline, type Link } from './link.ts';
+import { type Deadline, DeadlineTimer } from './deadline-timer.ts';
+import { ANSWER_GRACE_MS, type ClientIo, type Link } from './link.ts';
 import { RequestKeys } from './request-keys.ts';
 import { ROUTE_WAIT_MS, type Router } from './router.ts';
 import { Sleeps } from './sleeps.ts';
@@ -34,6 +34,11 @@ export interface LeaderRequestOptions {
    * open then: repeating it would add to the load of a slow leader, whose answers would all come too late.
    */
   readonly goesOn?: () => boolean;
+  /**
+   * For a caller that would repeat the request after its timeout. Asked when an attempt is still unanswered then. true:
+   * the attempt stays open. Its connection has not lost it, so a repetition would only queue behind it.
+   */
+  readonly staysOpen?: () => boolean;
   /**
    * Runs in the background after a failure, and must not reject. Until it ends, brokers remember their answer for this
    * key.
@@ -166,7 +171,7 @@ export class ClientCore {
     op: O,
     body: Requests[O],
     timeoutMs: number,
-    { sent, final, goesOn }: LeaderRequestOptions,
+    { sent, final, goesOn, staysOpen }: LeaderRequestOptions,
     key: RequestKey | null,
   ): Promise<Reply<O>> {
     checkRequest(op, body);
@@ -174,7 +179,7 @@ export class ClientCore {
     let deadlineAt = clock.monotonicMs() + timeoutMs;
     let failure: LedgerError | null = null;
     const extension = (): number => {
-      if (goesOn?.() !== true) return 0;
+      if (goesOn?.() !== true && staysOpen?.() !== true) return 0;
       // Another replica may lead by now.
       this.router.suspect();
       deadlineAt = clock.monotonicMs() + timeoutMs;
@@ -191,13 +196,16 @@ export class ClientCore {
       let stale = false;
       if (link?.ready) {
         try {
-          const answer = this.ask(link, op, withWaitLimit(body, leftMs), { ms: leftMs, extension }, sent, key);
+          const deadline = { ms: leftMs, wholeMs: timeoutMs, extension };
+          const answer = this.ask(link, op, withWaitLimit(body, leftMs), deadline, sent, key);
           const reply = await (operationOf(op)?.changesLeader ? answer : this.#whileLeading(brokerName, link, answer));
           return failure === null ? reply : { ...reply, isRepeated: true };
         } catch (error) {
           failure = withEarlier(error as LedgerError, failure);
           if (!isRetried(failure) || failure.code === final) throw failure;
           stale = failure.code === 'NOT_LEADER';
+          // A lookup that was held until its deadline says nothing about the route.
+          if (failure.code === 'BUSY' && clock.monotonicMs() >= deadlineAt) continue;
         }
       }
       this.router.suspect();

@@ -5,6 +5,15 @@ const LATE_MS = 100;
 /** Time to catch up afterwards: to read long answers, and to get those to requests that left only after the pause. */
 const CATCH_UP_MS = 200;
 
+/** The time for an answer, if it can be extended. */
+export interface Deadline {
+  readonly ms: number;
+  /** The caller's whole time limit, if earlier attempts have used a part of it. */
+  readonly wholeMs?: number;
+  /** Asked when the time is over. @returns further ms; 0 ends the request */
+  extension(): number;
+}
+
 /**
  * A timer for a deadline whose answer may already be waiting. An event loop runs timers before it reads sockets, so
  * after a pause of the process, as between two calls of a serverless function, a plain timer would report a silence

@@ -169,8 +169,8 @@ export interface ProducerOptions {
    */
   readonly maxQuotaWaitMs?: number;
   /**
-   * How long one attempt waits for an answer before the batch is sent again. Default 10 s. The broker recognises the
-   * repeated batch by its sequence and does not store it twice.
+   * After this time without an answer, the producer looks for a new leader, and prefers other broker groups for messages
+   * without a key. Default 10 s. A batch is sent again only to a new leader or on a new connection, and is stored once.
    */
   readonly sendTimeoutMs?: number;
   /**

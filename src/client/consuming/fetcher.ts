@@ -238,8 +238,8 @@ export class Fetcher {
       series: true,
     };
 
-    const timeoutMs = fetch.atFollower ? FOLLOWER_TIMEOUT_MS : settings.pullWaitMs + ANSWER_GRACE_MS;
-    link.request(Op.pull, request, timeoutMs, (error, body, raw) => {
+    const atLeader = { ms: settings.pullWaitMs + ANSWER_GRACE_MS, extension: () => this.#overdue(fetch) };
+    link.request(Op.pull, request, fetch.atFollower ? FOLLOWER_TIMEOUT_MS : atLeader, (error, body, raw) => {
       if (fetch.abandoned) return;
       this.#fetches.delete(queue);
       this.#measure(queue, request.maxBytes, raw.length, clock.monotonicMs() - askedMs, error);
@@ -248,6 +248,17 @@ export class Fetcher {
       else if (fetch.atFollower) this.#leaveFollower(queue);
       else this.#refused(queue, error, term);
     });
+  }
+
+  /**
+   * A late pull stays open, because a repetition would only queue behind it. If another replica leads by now, the new
+   * route abandons it.
+   * @returns further ms for the answer
+   */
+  #overdue({ abandoned }: Fetch): number {
+    if (abandoned) return 0;
+    this.#core.router.suspect();
+    return ANSWER_GRACE_MS;
   }
 
   #answered(queue: ProcessQueue, askedOffset: number, askedMs: number, body: PullResponse, raw: Uint8Array): void {

@@ -66,7 +66,7 @@ export class QueueRotation {
    */
   turnEnded(lingerMs: number, now: number): void {
     const current = this.#current;
-    if (current?.hasNext(lingerMs, now)) this.#current = null;
+    if (current?.peek(lingerMs, now)) this.#current = null;
   }
 
   /** A queue of another group, for a batch that this group rejected; null if no other group is available. */

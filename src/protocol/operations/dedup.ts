@@ -53,6 +53,7 @@ const storedKey = map({
 export const dedupKeyGet = operation(201, {
   needs: { topic: ['Pub', 'Sub'] },
   answeredBy: 'currentLeader',
+  isUrgent: true,
   request: map({ topic: name, key: textUpTo(MAX_DEDUP_KEY_BYTES), group: optional(name) }),
   /** Without `stored`, the key is free. */
   response: map({ stored: optional(storedKey) }),

@@ -38,6 +38,7 @@ export const offsetCommit = operation(12, {
 export const offsetFetch = operation(13, {
   needs: { group: 'Sub' },
   answeredBy: 'currentLeader',
+  isUrgent: true,
   request: map({ group: name, queues: list(map({ topic: name, queueId: u16 })) }),
   /** −1 = never committed. */
   response: map({ offsets: list(boundaryOffsetOrNone) }),
@@ -47,6 +48,7 @@ export const offsetFetch = operation(13, {
 export const queueRange = operation(18, {
   needs: { topic: ['Sub', 'Get'] },
   answeredBy: 'currentLeader',
+  isUrgent: true,
   request: map({
     topic: name,
     queueId: u16,

@@ -159,6 +159,11 @@ export class ScriptedGroup {
       connection.send(encodePush(PushKind.routeChanged, { brokers, topics: [] }));
   }
 
+  /** Breaks all connections. Only then does a client repeat the sends that were swallowed. */
+  resetConnections(): void {
+    for (const connection of this.#connections) connection.destroy();
+  }
+
   /** Ends the process of a replica. */
   kill(replicaId: number): void {
     this.net.kill(this.endpoints[replicaId - 1] as string);

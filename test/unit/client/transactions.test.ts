@@ -178,8 +178,9 @@ describe('half messages in flight', () => {
   });
 
   test('each is stored once and gets its own number, although the first answers are lost', async () => {
-    const { group, settled, beginning } = await connected({ queues: 2, sendTimeoutMs: 1_000 });
+    const { group, settled, beginning } = await connected({ queues: 2 });
     group.script = () => (group.sent.length <= 100 ? 'storeAndSwallow' : null);
+    group.clock.setTimer(1_000, () => group.resetConnections());
     const all = (await settled(beginning(100), 10_000)) as Transaction[];
     expect(group.sent).toHaveLength(200);
     const stored = all.map(({ queueId, transactionId }) => group.bodies(queueId)[Number(transactionId.split('-')[1])]);

@@ -1,14 +1,10 @@
 import { expect, test } from 'vitest';
-import { SendWindow } from '../../../../src/client/producing/send-window.ts';
-import { LedgerError } from '../../../../src/protocol/errors.ts';
+import type { LedgerError } from '../../../../src/protocol/errors.ts';
 import type { SendRequest, SendResponse } from '../../../../src/protocol/operations/send.ts';
 import { producerTo } from '../../../tools/support/fake-router.ts';
 import { ManualClock } from '../../../tools/support/manual-clock.ts';
 
-/**
- * A leader behind a slow connection: frames are transferred one after another, and a response after its deadline is
- * ignored.
- */
+/** A leader behind a slow connection: frames are transferred one after another. */
 class SlowLine {
   readonly ready = true;
   readonly hello = { sendWindowBytes: 1 << 24 };
@@ -31,17 +27,13 @@ class SlowLine {
   request(
     _op: number,
     body: SendRequest,
-    timeoutMs: number,
+    _deadline: unknown,
     answer: (error: LedgerError | null, body: SendResponse | null) => void,
     raw: Uint8Array,
   ): void {
     const nowMs = this.#clock.monotonicMs();
     this.#freeAtMs = Math.max(this.#freeAtMs, nowMs) + raw.length / this.#bytesPerMs;
     const tookMs = this.#freeAtMs - nowMs + this.#latencyMs;
-    if (tookMs > timeoutMs) {
-      this.#clock.setTimer(timeoutMs, () => answer(new LedgerError('DEADLINE_EXCEEDED'), null));
-      return;
-    }
     const results = body.parts.map(() => ({ error: 0, baseOffset: this.#offset++, logTimeMs: 1 }));
     this.#clock.setTimer(tookMs, () => answer(null, { results }));
   }
@@ -68,6 +60,24 @@ test('a producer that sends more than its line carries goes on at the speed of t
   isOver = true;
   // The line carries 625 of them.
   expect(stored - before).toBeGreaterThan(400);
+});
+
+test('under a lasting peak, the surplus is refused before it is sent, and no outcome is unknown', async () => {
+  const clock = new ManualClock();
+  const producer = producerTo(clock, new Map([['a', new SlowLine(clock, 100)]]), { queues: 8 });
+  const outcomes: string[] = [];
+  // The line carries about 10 of them in a second.
+  for (let tick = 0; tick < 900; tick++) {
+    for (let i = 0; i < 4; i++)
+      producer.send({ topic: 't', body: new Uint8Array(10_000), orderingKey: `${i}` }, (error) =>
+        outcomes.push(error?.code ?? 'stored'),
+      );
+    await clock.run(100);
+  }
+  await clock.run(31_000);
+  const { stored, ...failed } = Object.groupBy(outcomes, (outcome) => outcome);
+  expect(Object.keys(failed)).toEqual(['RETRIES_EXHAUSTED']);
+  expect(stored?.length).toBeGreaterThan(900);
 });
 
 test('a large message is fetched beside queues that keep the window full', async () => {
@@ -145,19 +155,4 @@ test('a burst of large messages is spread over the queues', async () => {
   expect(queueIds).toHaveLength(160);
   for (let queueId = 0; queueId < 8; queueId++)
     expect(queueIds.filter((id) => id === queueId).length).toBeGreaterThan(10);
-});
-
-test('a pause of the broker, which delays all frames in flight, does not shrink the window; a broker that stays slow does', () => {
-  const window = new SendWindow(10_000);
-  const frameBytes = 1_000_000;
-  const answer = (sentAtMs: number, nowMs: number): void =>
-    window.answered(frameBytes, 8 * frameBytes, sentAtMs, nowMs);
-  answer(0, 5);
-  for (let sentAtMs = 10; sentAtMs < 18; sentAtMs++) answer(sentAtMs, 2_000);
-  for (let sentAtMs = 2_000; sentAtMs < 2_008; sentAtMs++) answer(sentAtMs, sentAtMs + 5);
-  expect(window.capacity(0)).toBe(Number.POSITIVE_INFINITY);
-  answer(3_000, 5_000);
-  answer(5_000, 7_000);
-  // 8 MB take 2 s.
-  expect(window.capacity(0)).toBeLessThan(frameBytes);
 });

@@ -72,7 +72,10 @@ describe('messages with keys', () => {
     async (answer) => {
       const taken = ['k0', 'k7', 'k31'];
       const group = groupWith(...taken);
-      if (answer === 'is lost') group.script = () => (group.sent.length === 1 ? 'storeAndSwallow' : null);
+      if (answer === 'is lost') {
+        group.script = () => (group.sent.length === 1 ? 'storeAndSwallow' : null);
+        group.clock.setTimer(1_000, () => group.resetConnections());
+      }
       const keys = numbered(40);
       const results = await sendAll(group, keys);
       const stored = keys.filter((key) => !taken.includes(key));

@@ -101,6 +101,7 @@ describe('a producer for each request', () => {
     await expect(other.send({ topic: 't', body: 'late' })).rejects.toThrow('CLOSED');
     expect(() => other.sendOneWay({ topic: 't', body: 'late' })).toThrow('CLOSED');
     const ended = client.close();
+    group.resetConnections();
     await group.clock.run(60_000);
     await ended;
     expect(await stuck).toMatchObject({ msgId: expect.any(String) });
@@ -446,7 +447,10 @@ describe('lost answers and new leaders', () => {
     const outcome = sendAll(producer, ['m0']);
     await group.clock.run(1_500);
     const behind = sendAll(producer, ['m1']);
-    await group.clock.run(3_000);
+    for (let resets = 0; resets < 3; resets++) {
+      group.resetConnections();
+      await group.clock.run(1_000);
+    }
     expect(outcome.results).toHaveLength(0);
     await group.clock.run(1_000);
     expect((outcome.results[0] as LedgerError).code).toBe('OUTCOME_UNKNOWN');
@@ -457,6 +461,19 @@ describe('lost answers and new leaders', () => {
     await group.clock.run(2_000);
     expect((next.results[0] as SendResult).offset).toBe(1);
     expect(group.sent.at(-1)).toMatchObject({ epoch: 1, sequence: 0 });
+  });
+
+  test('a batch is not repeated on a connection that still answers, however late its own answer is', async () => {
+    const { group, producer } = await connected({ sendTimeoutMs: 1_000 });
+    group.script = () => 'swallow';
+    const { results } = sendAll(producer, ['m0']);
+    await group.clock.run(20_000);
+    expect(group.sent).toHaveLength(1);
+
+    group.script = () => null;
+    group.resetConnections();
+    await group.clock.run(1_000);
+    expect(results).toMatchObject([{ offset: 1 }]);
   });
 
   test('each message has its own delivery deadline, also behind sends that wait for capacity', async () => {

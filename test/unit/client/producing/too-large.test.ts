@@ -102,13 +102,15 @@ describe('a message that is too large for the broker', () => {
         fc.array(turn, { minLength: 1, maxLength: 12 }),
         fc.array(verdicts, { maxLength: 30 }),
         async (turns, given) => {
-          const { group, producer } = await connected({ sendTimeoutMs: 300 });
+          const { group, producer } = await connected();
           const script = [...given];
           let isLossy = false;
           group.script = (batch) => {
             // A batch that is stored without a response may be large, as if the previous leader accepted larger ones.
             const verdict = script.shift() ?? refusesLarge(batch);
-            isLossy ||= verdict === 'swallow' || verdict === 'storeAndSwallow';
+            const isLost = verdict === 'swallow' || verdict === 'storeAndSwallow';
+            if (isLost) group.clock.setTimer(300, () => group.resetConnections());
+            isLossy ||= isLost;
             return verdict;
           };
           const outcomes = new Map<string, number | string | null>();

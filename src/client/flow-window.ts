@@ -1,0 +1,85 @@
+/** The window grows by this fraction of what was answered: it doubles after 8 times its size was answered. */
+const GROWTH = 1 / 8;
+/**
+ * An answer may take this much longer than one at low load. That is enough to keep a broker and a line busy whose speed
+ * varies. More unanswered requests would only make all others wait longer, also those of workers and other clients.
+ */
+const MAX_QUEUEING_MS = 200;
+/** Weight of a new measurement of the time at low load, if it has grown. */
+const SMOOTHING = 1 / 8;
+/** A request needs this many times as long as the last answers took, because their times vary. */
+const ANSWER_MARGIN = 4;
+/** Bounds for that time, as parts of the request's whole time limit. */
+const RESERVE = { least: 1 / 20, most: 1 / 2 } as const;
+
+export interface WindowSizes {
+  readonly least: number;
+  readonly first: number;
+  readonly most: number;
+}
+
+/**
+ * Limits what a client has unanswered at a broker to what the broker and the line handle in a short time. The surplus
+ * of a peak then waits in the client, where it delays no worker, and costs the broker nothing if its time runs out.
+ * Sends have such a window, counted in bytes, and lookups have one, counted in requests.
+ *
+ * Requests are served in their order, so an answer shows how long the unanswered ones took at that time, and how many
+ * fit into the time allowed. For example, 1 MB takes 1 s, and an idle broker answers in 5 ms: the window becomes 205 KB.
+ * It shrinks only if a request is slow that was sent soon after another slow answer, because a short pause of the broker
+ * slows all requests in flight, but no later ones.
+ */
+export class FlowWindow {
+  readonly #least: number;
+  readonly #most: number;
+  #size: number;
+  /** How long an answer takes when hardly anything is ahead of its request. */
+  #idleMs = Number.POSITIVE_INFINITY;
+  /** How long the last answer took that no single pause has delayed. */
+  #answerMs = 0;
+  /** When the last slow answer came, and how long it took. Requests that were in flight beside it do not count. */
+  #slowAtMs = Number.NEGATIVE_INFINITY;
+  #slowMs = 0;
+
+  constructor({ least, first, most }: WindowSizes) {
+    this.#least = least;
+    this.#most = most;
+    this.#size = first;
+  }
+
+  get size(): number {
+    return this.#size;
+  }
+
+  /**
+   * The time that a request must have left to be worth sending. Under a lasting peak, the oldest request would otherwise
+   * always leave just before its deadline: the broker would do all the work, and each caller would get an error.
+   * @param timeoutMs the whole time limit of the request
+   */
+  reserveMs(timeoutMs: number): number {
+    return Math.min(Math.max(ANSWER_MARGIN * this.#answerMs, RESERVE.least * timeoutMs), RESERVE.most * timeoutMs);
+  }
+
+  /** @param unanswered when the request was sent, including its own size */
+  answered(size: number, unanswered: number, sentAtMs: number, nowMs: number): void {
+    const tookMs = nowMs - sentAtMs;
+    const wasAlone = unanswered <= Math.max(size, this.#least);
+    if (tookMs < this.#idleMs) this.#idleMs = tookMs;
+    else if (wasAlone) this.#idleMs += (tookMs - this.#idleMs) * SMOOTHING;
+
+    const allowedMs = this.#idleMs + MAX_QUEUEING_MS;
+    const followsSlow = sentAtMs >= this.#slowAtMs && sentAtMs < this.#slowAtMs + this.#slowMs;
+    if (tookMs <= allowedMs) {
+      // A cheap request can overtake slow ones, so its answer does not show that those have become quick.
+      if (followsSlow) return;
+      this.#answerMs = tookMs;
+      // A window that is hardly used has not shown that a larger one would be answered in time.
+      if (2 * unanswered >= this.#size) this.#size = Math.min(this.#most, this.#size + size * GROWTH);
+    } else if (sentAtMs >= this.#slowAtMs) {
+      this.#slowAtMs = nowMs;
+      this.#slowMs = tookMs;
+      if (!followsSlow) return;
+      this.#answerMs = tookMs;
+      this.#size = Math.max(this.#least, Math.min(this.#size, (unanswered * allowedMs) / tookMs));
+    }
+  }
+}
