@@ -251,6 +251,7 @@ class Connection {
   }
 
   #deliver(to: End, bytes: Uint8Array): void {
+    to.owner.processor?.transferred(bytes.length);
     if (this.frames) {
       to.frame(bytes);
       return;
@@ -390,6 +391,7 @@ class End implements StreamConnection, FrameConnection {
   write(bytes: Uint8Array, onFlushed?: () => void): void {
     if (this.over || this.#closing || this.owner.life !== this.#life) return;
     this.#connection.written(this, bytes);
+    this.owner.processor?.transferred(bytes.length);
     if (this.#out === null || !this.opened) this.#early.push({ bytes, onFlushed });
     else this.#out.write(bytes, onFlushed);
   }

@@ -8,6 +8,7 @@ import type { SimDisk } from './disk.ts';
 import { deriveKeyAtOnce } from './logins.ts';
 import type { SimNet } from './net.ts';
 import type { Prng } from './prng.ts';
+import { Processor } from './processor.ts';
 import { EventKind, type Owner, type SimEvent, type SimScheduler } from './scheduler.ts';
 
 /** 2026-01-01: where simulated wall clocks start before their skew. */
@@ -29,6 +30,9 @@ export class SimProcess implements Owner {
   life = 0;
   paused = false;
   alive = false;
+  /** Set it before start() to give the work of the process a duration. Each life then has its own `processor`. */
+  hasProcessor = false;
+  processor: Processor | null = null;
   #held: SimEvent[] = [];
   #clock: SimClock | null = null;
 
@@ -72,9 +76,10 @@ export class SimProcess implements Owner {
     const clock = new SimClock(this.#scheduler, this, this.#clock);
     this.#clock = clock;
     this.#net.up(this);
+    this.processor = this.hasProcessor ? new Processor(this.#scheduler) : null;
     const io: Io = {
       clock,
-      scheduler: new TurnScheduler(clock, seededStopwatch(this.#seeds.fork())),
+      scheduler: new TurnScheduler(clock, this.processor ?? seededStopwatch(this.#seeds.fork())),
       random: new SimRandom(this.#seeds.fork()),
       disk: this.#disk.mount(this) as Disk,
       net: this.#net.of(this) as Net,
@@ -186,8 +191,8 @@ export class SimClock implements Clock {
 }
 
 /**
- * Work takes no simulated time. So each life of a process draws how much a row costs, from next to nothing to a whole
- * turn.
+ * Without a processor, work takes no simulated time. So each life of a process draws how much a row costs, from next to
+ * nothing to a whole turn.
  */
 function seededStopwatch(prng: Prng): Stopwatch {
   const msPerRow = 2 * TURN_MS * 2 ** (-14 * prng.unit());

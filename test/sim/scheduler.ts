@@ -1,5 +1,6 @@
 import { drainMicrotasks } from './microtasks.ts';
 import { Prng } from './prng.ts';
+import type { Processor } from './processor.ts';
 import { Trace, type TraceSink } from './trace.ts';
 
 /** Categories of events. They are part of the trace hash. */
@@ -23,6 +24,8 @@ export interface Owner {
   /** Raised at each start and at each kill. */
   readonly life: number;
   readonly paused: boolean;
+  /** Default: its work takes no time. */
+  readonly processor?: Processor | null;
   /** Keeps an event that came while the process was paused; it runs at resume, in order. */
   hold(event: SimEvent): void;
   /** Called when one of its events throws. */
@@ -94,6 +97,13 @@ export class SimScheduler {
     }
   }
 
+  /** Schedules an event that was held back before all others. */
+  runNext(event: SimEvent): void {
+    event.timeUs = this.#nowUs;
+    event.sequence = -1;
+    this.#push(event);
+  }
+
   /** Ends the run: the first failure is thrown by run(). */
   fail(error: unknown): void {
     this.#failure ??= { error };
@@ -159,6 +169,7 @@ export class SimScheduler {
       owner.hold(event);
       return true;
     }
+    if (owner?.processor?.holds(event) === true) return true;
     event.run = null;
     this.trace.mix(event.timeUs);
     this.trace.mix((event.kind << 16) ^ (owner === null ? 0 : owner.id));
@@ -169,6 +180,7 @@ export class SimScheduler {
       else owner.failed(error);
     }
     drainMicrotasks();
+    owner?.processor?.ran();
     this.afterEvent?.(owner);
     return !(owner === null && stop());
   }
