@@ -6,6 +6,7 @@ import { LARGEST_GROUP_BYTES } from '../../../../src/log/group-codec.ts';
 import { BLOCK_BYTES } from '../../../../src/log/layout.ts';
 import { readRing } from '../../../../src/log/recovery/ring.ts';
 import { WriteRecorder } from '../../../../src/log/recovery/write-recorder.ts';
+import { STEP_BYTES } from '../../../../src/log/segments/large-files.ts';
 import { baseOf, segmentName } from '../../../../src/log/segments/segment.ts';
 import { OLD_BYTES_MS } from '../../../../src/log/segments/segment-space.ts';
 import { SPARE_MS } from '../../../../src/log/segments/spare-segments.ts';
@@ -217,6 +218,64 @@ describe('a log that comes to rest in reused files', () => {
     world.disk.crash();
     const { log } = await open(world, { start: test.start });
     expect(await entriesOf(log)).toHaveLength(test.log.lastIndex - test.start.index);
+  });
+
+  describe('with large files', () => {
+    const segmentBytes = 6 * STEP_BYTES;
+
+    /** The erasing of one reused file, or of two, is about to begin. */
+    async function restingLog(world: World, writes = 0): Promise<TestLog & { readonly start: LogBoundary }> {
+      const test = await open(world, { segmentBytes });
+      while (test.log.endPosition < 2 * segmentBytes) await add(test, 'erased', 200_000);
+      while (test.log.endPosition < 3 * segmentBytes) await add(test, 'kept', 200_000);
+      const start = await test.log.trimTo(3 * segmentBytes);
+      while (test.log.reusedBytes === 0) await add(test, 'kept', 200_000);
+      for (let i = 0; i < writes; i++) await add(test, 'kept', 200_000);
+      await sleep(world.clock, OLD_BYTES_MS - 500);
+      expect(filesWith(world, 'erased')).not.toEqual([]);
+      return { ...test, start };
+    }
+
+    test.each([0, 25])(
+      'frees them in steps after %i more writes, and writes go on between the steps',
+      async (writes) => {
+        const world = newDisk();
+        const test = await restingLog(world, writes);
+        const freedBytes: number[] = [];
+        const waitingWrites: number[] = [];
+        let index = 0;
+        world.disk.fault = ({ operation, path, position }) => {
+          if (operation !== 'truncate' || world.disk.peek(path).length <= position) return null;
+          waitingWrites.push(test.log.lastIndex - test.log.durableIndex);
+          freedBytes.push(world.disk.peek(path).length - position);
+          index = begin(test, 'kept', 100_000);
+          return null;
+        };
+        await sleep(world.clock, 5_000);
+        world.disk.fault = () => null;
+
+        expect(freedBytes.length).toBeGreaterThanOrEqual(5);
+        // In the last steps, a write may find no prepared space.
+        expect(waitingWrites.slice(0, 4)).toEqual([0, 0, 0, 0]);
+        expect(Math.max(...freedBytes)).toBeLessThanOrEqual(2 * STEP_BYTES);
+        expect(filesWith(world, 'erased')).toEqual([]);
+        world.disk.crash();
+        const { log } = await open(world, { segmentBytes, start: test.start });
+        expect(await entriesOf(log)).toHaveLength(index - test.start.index);
+      },
+    );
+
+    test('loses nothing in a crash between the steps', () =>
+      atEachOperation(
+        (world) => restingLog(world),
+        (test) => void begin(test, 'kept'),
+        async (world, test) => {
+          const { log } = await open(world, { segmentBytes, start: test.start });
+          expect(log.lastIndex).toBeGreaterThanOrEqual(test.log.durableIndex);
+          expect(log.recovery).toMatchObject({ voteFloor: 0, isShortened: false });
+          expect(filesWith(world, 'erased')).toEqual([]);
+        },
+      ));
   });
 
   test('loses nothing in a crash meanwhile', () =>
