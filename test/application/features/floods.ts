@@ -6,7 +6,7 @@ import type { Stage } from '../stage.ts';
 
 const FLOOD_JOBS = 72;
 const MEASURED_JOBS = 18;
-/** Of both workers. They may all have begun jobs of the flood just before the other tenant's arrive. */
+/** Of both workers. Their jobs begin in waves, of which the flood rightly gets half. */
 const HANDLERS = 12;
 
 /**
@@ -19,16 +19,22 @@ async function keyOfOtherTenant(stage: Stage, { brokerName }: Job): Promise<stri
   }
 }
 
-/** How many jobs of the flood begin until another tenant has begun MEASURED_JOBS. */
-async function shareOfFlood(stage: Stage, flood: readonly Job[], orderingKey: string): Promise<number> {
+/**
+ * How many jobs of the flood begin before the first run of another tenant, and from then until it has begun
+ * MEASURED_JOBS. Only the second count shows the shares: all handlers may take jobs of the flood as the others arrive.
+ */
+async function shareOfFlood(stage: Stage, flood: readonly Job[], orderingKey: string) {
   const small = await stage.addMany(2 * MEASURED_JOBS, {}, { orderingKey });
   await stage.application.until(
     () => `jobs of ${orderingKey} to begin`,
     () => runsOf(small).length >= MEASURED_JOBS,
   );
-  const fromMs = small[0]?.addedMs as number;
-  const toMs = runsOf(small)[MEASURED_JOBS - 1]?.beganMs as number;
-  return runsOf(flood).filter(({ beganMs }) => beganMs > fromMs && beganMs < toMs).length;
+  const runs = runsOf(small);
+  const fromMs = runs[0]?.beganMs as number;
+  const toMs = runs[MEASURED_JOBS - 1]?.beganMs as number;
+  const floodBetween = (afterMs: number, beforeMs: number): number =>
+    runsOf(flood).filter(({ beganMs }) => beganMs > afterMs && beganMs < beforeMs).length;
+  return { before: floodBetween(small[0]?.addedMs as number, fromMs), beside: floodBetween(fromMs, toMs) };
 }
 
 async function removeFlood(stage: Stage, flood: readonly Job[], orderingKey: string): Promise<void> {
@@ -66,13 +72,14 @@ export const floods: Feature = {
     const otherKey = await keyOfOtherTenant(stage, flood[0] as Job);
 
     // A broker group that is away rightly loses its share to the others.
-    const share = await stage.application.calmly(async () => {
+    const { before, beside } = await stage.application.calmly(async () => {
       flood.push(...(await stage.addMany(FLOOD_JOBS, {}, { orderingKey })));
       return shareOfFlood(stage, flood, otherKey);
     });
+    assert.ok(before <= 2 * HANDLERS, `the flood began ${before} jobs before the first of another tenant`);
     assert.ok(
-      share <= MEASURED_JOBS + HANDLERS,
-      `the flood began ${share} jobs for ${MEASURED_JOBS} of another tenant`,
+      beside <= MEASURED_JOBS + HANDLERS / 2,
+      `the flood began ${beside} jobs for ${MEASURED_JOBS} of another tenant`,
     );
 
     await removeFlood(stage, flood, orderingKey);
