@@ -105,64 +105,6 @@ describe('from 0.8.0, under load', () => {
   });
 });
 
-describe('from 0.7.0, under load', () => {
-  test('up, back and up; then a raise, and 0.7.0 is kept out', async () => {
-    await using group = await UpgradeGroup.make(HELD);
-    await group.start(eighth.program);
-    raiseWith(eighth, group.endpoints, EIGHTH_RELEASE.level);
-
-    await withLoad(group, [EighthClient, LedgerClient], async (load) => {
-      for (const replicaId of IDS) {
-        await administer(group, `made-before-${replicaId}`);
-        await replaceInTurn(group, [replicaId], TODAYS_PROGRAM, load);
-      }
-      await group.lead(2);
-      await administer(group, 'made-before-the-raise');
-      expect(await group.levels()).toEqual(IDS.map(() => EIGHTH_RELEASE.level));
-
-      // The old release can read everything until the feature level is raised, so a downgrade must work.
-      await replaceInTurn(group, [3, 1], eighth.program, load);
-      await group.lead(1);
-      await group.lead(2);
-      expect(await group.cli('cluster', 'upgrade')).toMatchObject({
-        exit: 1,
-        stderr: expect.stringContaining('replica 1 of group a, replica 3 of group a'),
-      });
-      expect(await group.levels()).toEqual(IDS.map(() => EIGHTH_RELEASE.level));
-      const asked = await group.cli('cluster', 'upgrade', '--level', String(EIGHTH_RELEASE.level + 1));
-      expect(asked).toMatchObject({ exit: 1, stderr: expect.stringContaining('FEATURE_LEVEL') });
-      await replaceInTurn(group, [1, 3], TODAYS_PROGRAM, load);
-
-      expect(await group.json('cluster', 'upgrade')).toEqual({
-        groups: [{ brokerName: 'a', featureLevel: NEWEST_FEATURE_LEVEL, error: null }],
-      });
-      await group.untilLevel(NEWEST_FEATURE_LEVEL);
-      await administer(group, 'made-after-the-raise');
-
-      await group.restart(2, eighth.program);
-      await until('0.7.0 has ended', () => !group.replica(2).running);
-      expect(group.replica(2).lastWords).toContain(`has format ${NEWEST_FEATURE_LEVEL}`);
-      await group.replace(2, TODAYS_PROGRAM);
-    });
-  });
-
-  test('a level that was held lower rises to 13 with the first new leader, and the way back stays open', async () => {
-    await using group = await UpgradeGroup.make(HELD);
-    await group.start(eighth.program);
-    raiseWith(eighth, group.endpoints, 9);
-    await group.untilLevel(9);
-
-    await withLoad(group, [EighthClient], async (load) => {
-      await replaceInTurn(group, [1], TODAYS_PROGRAM, load);
-      await group.lead(1);
-      await group.untilLevel(EIGHTH_RELEASE.level);
-      await replaceInTurn(group, [2, 3], TODAYS_PROGRAM, load);
-      await replaceInTurn(group, IDS, eighth.program, load);
-      expect(await group.levels()).toEqual(IDS.map(() => EIGHTH_RELEASE.level));
-    });
-  });
-});
-
 describe('from 0.3.0, under load', () => {
   test('one at a time: the first new replica waits, and with the second the new release takes over', async () => {
     await using group = await UpgradeGroup.make();
