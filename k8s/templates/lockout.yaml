@@ -9,7 +9,6 @@
   to keep it open:  --set settings.clientAccess=open
                     Every client that reaches a broker can read, send and delete.
 Keep the choice in your values. The steps are in docs/operations/kubernetes-operating.md#secure-a-running-cluster
-If you come from 0.7.0, see "Before you upgrade the brokers" in CHANGELOG.md
 {{- end }}
 
 {{- /* No earlier chart had open releases that require TLS. */}}

@@ -26,8 +26,7 @@ import type { BrokerKey } from './records.ts';
  * versions, and a sender's address is learned only from a higher (version, sequence).
  */
 const MAGIC = 0x4c;
-/** Brokers of 0.7.0 try this version until they have the receiver's record. It is no sign of a foreign cluster. */
-const UNENCRYPTED = 1;
+/** The version of the format. Releases before 0.8.0 also had version 1, without encryption. */
 const ENCRYPTED = 2;
 const ENCRYPTED_FROM = 10 + SALT_BYTES;
 const ITEM_HEADER_BYTES = 3;
@@ -76,7 +75,7 @@ export interface Opened {
  * Why a datagram was rejected: it belongs to another cluster or protocol version, its tag is wrong, it is not
  * encrypted, or its fields cannot be decoded.
  */
-export type Refusal = 'foreign' | 'mac' | 'unencrypted' | 'malformed';
+export type Refusal = 'foreign' | 'mac' | 'malformed';
 
 export interface CodecOptions {
   readonly clusterId: string;
@@ -155,7 +154,6 @@ export class DatagramCodec {
   /** Authenticates the datagram before any field is used, except for those that show a foreign one. */
   open(bytes: Uint8Array): Opened | Refusal {
     if (bytes[0] !== MAGIC) return 'foreign';
-    if (bytes[1] === UNENCRYPTED) return 'unencrypted';
 
     try {
       return bytes[1] === ENCRYPTED ? this.#openEncrypted(bytes) : 'foreign';

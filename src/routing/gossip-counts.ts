@@ -31,7 +31,7 @@ export function newCounts(): GossipCounts {
     datagramsOut: 0,
     bytesIn: 0,
     bytesOut: 0,
-    refused: { foreign: 0, mac: 0, unencrypted: 0, malformed: 0 },
+    refused: { foreign: 0, mac: 0, malformed: 0 },
     recordsTaken: 0,
     dropped: 0,
     conflicts: 0,

@@ -69,7 +69,7 @@ class Weeks extends SmallDisks {
         tagHashes: [],
       };
       const { body } = await insist(io, () =>
-        wire.request(Op.pop, { ...PARTS, ...pop, from: 'first', ordered: false, knowsNotes: true }),
+        wire.request(Op.pop, { ...PARTS, ...pop, from: 'first', ordered: false }),
       );
       const note = { queueId: 0, checkpoint: body.checkpoint, offset: body.baseOffset, id: added.msgId, json };
       const late = { ...note, offset: 0, id: (this.parts[0] as AddedJob).msgId };

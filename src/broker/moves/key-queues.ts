@@ -54,8 +54,8 @@ export class KeyQueues {
   }
 
   /**
-   * Whether the default selector has ever given the key this queue. Clients of 0.7.0 do not mark the messages of other
-   * selectors, so this is all that tells them apart.
+   * Whether the default selector has ever given the key this queue. Stored messages of clients before 0.8.0 have no mark
+   * for other selectors, so this is all that tells them apart.
    */
   wasHere(key: PlacingKey, queueId: number): boolean {
     return this.#former.some((queues) => this.#isHere(this.#queueIn(queues, key, queueId), queueId));

@@ -97,7 +97,6 @@ export class Walks {
     return paused.walk;
   }
 
-  /** A leader of 0.7.0 begins again at a cursor with `list: 0`. */
   pause(topicId: number, request: PackRequest, walk: Walk): TimerCursor {
     const { deadlines, replica } = this.#context;
     const [oldest = 0] = this.#paused.keys();

@@ -44,8 +44,8 @@ class Meter {
   }
 }
 
-/** The agent of the command line. That of 0.7.0 has no version. */
-const COMMAND_LINE = /^ledgermq-cli(\/|$)/;
+/** The agent of the command line, before its version. */
+const COMMAND_LINE = 'ledgermq-cli/';
 
 /**
  * Measures the use of quotas. This is only the replica's memory, so a new leader begins with full buckets. Rates are
@@ -73,7 +73,7 @@ export class QuotaMeters implements Lifecycle {
     this.#refresh();
     const meter = this.#meterOf(session.clientId);
     // The command line is always admitted. Otherwise a quota of 0 connections for all clients could never be removed.
-    if (meter?.full === true && !COMMAND_LINE.test(session.agent)) {
+    if (meter?.full === true && !session.agent.startsWith(COMMAND_LINE)) {
       this.#count(meter);
       return false;
     }

@@ -8,7 +8,7 @@ const RETAIN_MS = 7 * DAY_MS;
 /** Allows for clocks of brokers and database that differ. */
 const MARGIN_MS = DAY_MS;
 /**
- * The outcome of an older message may have been pruned: producers of 0.7.0 do not ask the brokers, and a restored
+ * The outcome of an older message may have been pruned: producers before 0.8.0 did not ask the brokers, and a restored
  * broker group opens transactions again.
  */
 export const SURELY_RETAINED_MS = RETAIN_MS - MARGIN_MS;

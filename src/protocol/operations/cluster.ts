@@ -44,7 +44,7 @@ export const routeDrop = operation(55, {
   response: empty,
 });
 
-/** Stores that a lost broker group takes no part in the cluster if it starts again. From feature level 14 on. */
+/** Stores that a lost broker group takes no part in the cluster if it starts again. */
 export const groupGiveUp = operation(106, {
   needs: { cluster: 'Update' },
   answeredBy: 'leader',

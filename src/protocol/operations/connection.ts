@@ -31,7 +31,7 @@ export const hello = operation(2, {
     zone: name,
     /** Name and version of the client library. */
     agent: name,
-    /** The version, if `agent` has none. Brokers of 0.7.0 know the command line only by its bare name. */
+    /** The version, if `agent` has none. Only the commands of 0.8.0 send it. */
     agentVersion: optional(name),
     /** Unused: it would carry a password. */
     credentials: optional(map({ user: name, secret: text })),
@@ -65,10 +65,7 @@ export const hello = operation(2, {
     maxCodec: optional(u16),
     /** Clients create a missing topic when they first send to it. */
     autoCreateTopics: optional(bool),
-    /** Always true. Clients of 0.7.0 need them to use `series` in pulls, and `routeVersion` in sends. */
-    series: optional(bool),
-    routeVersions: optional(bool),
-    /** The broker never serves below feature level 13. Without this field, the client checks the level itself. */
+    /** Always true: the broker serves no feature level below that of the release before it. Missing before 0.8.0. */
     enforcesLevel: optional(bool),
     /**
      * The broker's part of the login. Missing although the client sent `auth`: the broker is of a release without

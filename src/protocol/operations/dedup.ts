@@ -33,7 +33,7 @@ export const sendJobs = operation(202, {
   response: send.response,
 });
 
-/** The same, but each job takes its key, and removes the job that had it. From feature level 14 on. */
+/** The same, but each job takes its key, and removes the job that had it. */
 export const sendReplacing = operation(166, {
   needs: 'handler',
   answeredBy: 'any',

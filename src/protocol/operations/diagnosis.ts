@@ -100,7 +100,7 @@ const strandedMove = map({
   to: name,
   jobs: u32,
   forMs: u53,
-  /** The command that continues the move. Brokers of 0.7.0 name none. */
+  /** The command that continues the move. */
   resume: optional(text),
   /** `jobs` counts all delayed ones of the topic, but only those whose keys have moved are held back. */
   isHeld: optional(bool),

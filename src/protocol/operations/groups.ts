@@ -347,7 +347,7 @@ const groupLagResponse = map({
     }),
   ),
   retrying,
-  /** The answer to `place`: the part of `doneAhead` from that offset on. Brokers of 0.7.0 do not send it. */
+  /** The answer to `place`: the part of `doneAhead` from that offset on. */
   doneFromPlace: optional(u53),
 });
 export type GroupLagResponse = Value<typeof groupLagResponse>;

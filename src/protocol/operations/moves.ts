@@ -24,9 +24,9 @@ export const moveStatus = operation(240, {
     hasParcel: bool,
     /** It would take a parcel whose jobs are due in more than 40 days. */
     takesLongDelays: optional(bool),
-    /** From feature level 14 on. It is equal in broker groups that give each key the same queue. */
+    /** It is equal in broker groups that give each key the same queue. */
     keyLayout: optional(text),
-    /** From feature level 14 on, while the topic has a hold here or is closed. */
+    /** Only while the topic has a hold here or is closed. */
     delayed: optional(
       map({
         /** false only if it is certain that none waits here. */
@@ -80,7 +80,7 @@ export const moveExpect = operation(241, {
   answeredBy: 'currentLeader',
   request: map({
     topic: name,
-    /** Always false. Only brokers of 0.7.0 read it. */
+    /** Always false, and ignored. Brokers of 0.8.0 refuse a request without it. */
     isLenient: bool,
     /** Adds only this group to those that it asks. */
     from: optional(name),
@@ -102,7 +102,7 @@ const packRequest = map({
   cursor: timerCursor,
   /** From the status of `to`. */
   takesLongDelays: optional(bool),
-  /** `to` has feature level 14. A replica of 0.7.0 would not take a job that is marked with its delay level. */
+  /** `to` has feature level 14, and so takes a job that is marked with its delay level. */
   takesLevelMarks: optional(bool),
   /**
    * `keys`: the messages whose keys have moved to `to`. `removal`: all but those whose keys are in a third broker

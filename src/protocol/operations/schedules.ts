@@ -67,7 +67,7 @@ const progressFields = {
   lastDueMs: u53,
   nextDueMs: u53,
   waitingRuns: int(0, MAX_WAITING_RUNS),
-  /** The extra runs since the last occurrence, if any. From feature level 14 on; older brokers drop the field. */
+  /** The extra runs since the last occurrence, if any. */
   recentRuns: optional(list(storedRun)),
 };
 
@@ -105,7 +105,7 @@ export const scheduleSet = operation(190, {
     timing: scheduleTiming,
     message: messageTemplate,
     moved: optional(map(progressFields)),
-    /** Of the record that chose this broker group. From feature level 14 on, a newer one refuses a new schedule. */
+    /** Of the record that chose this broker group. A newer one refuses a new schedule. */
     topicVersion: optional(u53),
   }),
 });

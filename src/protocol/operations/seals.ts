@@ -19,8 +19,7 @@ export const topicSeal = operation(216, {
   needs: { topic: 'Update' },
   answeredBy: 'leader',
   isCreation: true,
-  /** `isLenient`: clients of 0.7.0 send it, and it is ignored. */
-  request: map({ topic: name, topicId: u53, version: u53, purpose: sealPurpose, isLenient: optional(bool) }),
+  request: map({ topic: name, topicId: u53, version: u53, purpose: sealPurpose }),
   response: map({
     /** Producers that a seal does not stop: their batches name no route, or their transactions stay open. */
     unversioned: list(text),

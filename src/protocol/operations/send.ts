@@ -30,7 +30,7 @@ export interface SendPart {
   readonly sizeBytes: number;
   /**
    * The version of the topic's route by which a key has selected the queue, or ANY_QUEUE. Missing: the sender cannot
-   * place the batch again. Only for a broker whose hello has `routeVersions`.
+   * place the batch again.
    */
   readonly routeVersion?: number | undefined;
 }

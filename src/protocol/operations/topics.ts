@@ -76,10 +76,6 @@ export const topicList = operation(33, {
     next: optional(u53),
     /** Mark of the broker group that responds. Missing: `open`. */
     mark: optional(oneOf(...GROUP_MARKS)),
-    /** Always true for named topics. Clients of 0.7.0 need them, and newer ones learn the level from `fences`. */
-    changesType: optional(bool),
-    seals: optional(bool),
-    fences: optional(bool),
     /** For a single named topic that this group lacks: the broker groups in its route. */
     elsewhere: optional(list(name)),
     /** The topics that have queues only in the group `confinedTo`, as the routes have them. */

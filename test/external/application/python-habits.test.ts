@@ -3,12 +3,8 @@
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { text as textOf } from 'node:stream/consumers';
 import { expect, onTestFinished, test } from 'vitest';
 import { LedgerClient } from '../../../src/index.ts';
 import { OneBroker } from '../../unit/server/one-broker.ts';
@@ -84,26 +80,4 @@ test('no habit of a handler loses a job or repeats its work', { timeout: 2 * PAT
         reason: expect.stringMatching(/^the work was done.*Error/s),
       });
   }
-});
-
-test('the worker stores its result at a broker that refuses ?take, as those of 0.7.0 do', async () => {
-  const afterRefusal = Promise.withResolvers<string>();
-  const jobs = [{ receipt: 'R', body: '{"minutes":0}' }];
-  await using broker = createServer(async (request, response) => {
-    const { url = '' } = request;
-    if (url.startsWith('/take')) response.end(JSON.stringify({ jobs }));
-    else if (url.endsWith('?take=1')) response.writeHead(400).end();
-    else {
-      afterRefusal.resolve(`${url} ${await textOf(request)}`);
-      response.writeHead(204).end();
-    }
-  });
-  await once(broker.listen(0, '127.0.0.1'), 'listening');
-
-  const program = /```python\n(.*?)```/s.exec(readFileSync(GUIDE, 'utf8'))?.[1] ?? '';
-  const env = { PATH: process.env['PATH'], QUEUE_URL: `http://127.0.0.1:${(broker.address() as AddressInfo).port}` };
-  const worker = spawn('python3', ['-c', program], { env, stdio: 'ignore' });
-  const request = await Promise.race([afterRefusal.promise, once(worker, 'close')]);
-  worker.kill('SIGKILL');
-  expect(request).toBe('/attempts/R/finish {"words": 0}');
 });

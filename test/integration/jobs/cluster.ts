@@ -2,7 +2,8 @@ import { LedgerClient } from '../../../src/client/ledger-client.ts';
 import type { ClientOptions } from '../../../src/client/options.ts';
 import { resolveConfig } from '../../../src/config.ts';
 import type { Io } from '../../../src/io/io.ts';
-import { startBroker } from '../../sim/broker-process.ts';
+import type { ServerOptions } from '../../../src/server/server-options.ts';
+import { startWith } from '../../sim/broker-process.ts';
 import { SimDisk } from '../../sim/disk.ts';
 import { SimNet } from '../../sim/net.ts';
 import { withPooledPages } from '../../sim/page-pool.ts';
@@ -52,6 +53,7 @@ export async function simulate<T>(
   application: (cluster: Cluster) => Promise<T>,
   settings: object = {},
   replicaIds: readonly number[] = [1],
+  serverOptions: ServerOptions = {},
 ): Promise<T> {
   const scheduler = new SimScheduler(seed);
   const net = new SimNet(scheduler);
@@ -80,7 +82,9 @@ export async function simulate<T>(
       dataDir: '/data',
       logLevel: 'silent',
     };
-    processes.get(host)?.start((io) => void startBroker(io, resolveConfig({ flags }), fail, () => {}).catch(fail));
+    processes
+      .get(host)
+      ?.start((io) => void startWith(serverOptions, io, resolveConfig({ flags }), fail, () => {}).catch(fail));
   };
   const results: T[] = [];
   const run = async (io: Io): Promise<void> => {

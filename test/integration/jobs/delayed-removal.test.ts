@@ -8,7 +8,7 @@ import { simulate } from './cluster.ts';
 import { inLab } from './moves/lab.ts';
 
 const DELAY_MS = 60_000;
-const REFUSAL = { code: 'GROUP_MODE_CONFLICT', message: expect.stringMatching(/cancelDelayed\(\).*CHANGELOG/) };
+const REFUSAL = { code: 'GROUP_MODE_CONFLICT', message: expect.stringMatching(/cancelDelayed\(\)/) };
 
 type Read = (app: LedgerClient, handler: (message: { text(): string }) => void) => Promise<unknown>;
 const AUDIT = { group: 'audit', topic: 'mails', consumeFromWhere: 'first' } as const;
@@ -55,7 +55,7 @@ describe.each<[string, Read]>([
 
       await expect(mails.runNow(job)).rejects.toMatchObject({
         code: 'GROUP_MODE_CONFLICT',
-        message: expect.stringMatching(/admin.runJobNow\(\).*CHANGELOG/),
+        message: expect.stringMatching(/admin.runJobNow\(\)/),
       });
       await sleep(1_000);
       expect([audited, await mails.state(job)]).toMatchObject([[], { state: 'delayed' }]);

@@ -465,23 +465,6 @@ describe('a job queue that was created twice', () => {
       await expect(mergeTopics(portOf(cluster), 'mails')).rejects.toThrow('have 2 and 8 queues in broker group b');
     }));
 
-  test('is merged below feature level 14 only without delayed messages, and a refusal changes nothing', () =>
-    simulate(
-      1,
-      GROUPS,
-      async (cluster) => {
-        await createTwice(cluster);
-        await expect(mergeTopics(portOf(cluster), 'mails')).rejects.toThrow('ledgermq cluster upgrade');
-
-        await cluster.sleep(60_000);
-        const merged = await mergeTopics(portOf(cluster), 'mails');
-        assertApplied(merged);
-        expect(merged.record.placement).toEqual(GROUPS.map((brokerName) => ({ brokerName, queues: 8 })));
-        expect(await cluster.client().jobs('mails').counts()).toMatchObject({ waiting: 4 });
-      },
-      { featureLevelAutoRaise: 'off' },
-    ));
-
   test('is not merged if the priorities differ', () =>
     simulate(1, GROUPS, async (cluster) => {
       await createTwice(cluster, { ...DEFAULT_TOPIC, queues: 3, priorities: 3 });

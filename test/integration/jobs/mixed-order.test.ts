@@ -1,8 +1,6 @@
 /** The order that one worker asks for applies to every pop of its group. */
 import { expect, test } from 'vitest';
-import { openCore } from '../../../src/client/open-core.ts';
 import type { JobQueue, PoppedMessage, WorkOptions } from '../../../src/index.ts';
-import { Op } from '../../../src/protocol/operations.ts';
 import { HttpWorker, SocketlessHttp } from '../../tools/support/http-jobs.ts';
 import { type Cluster, simulate } from './cluster.ts';
 import { inLab, type Lab } from './seals/lab.ts';
@@ -176,14 +174,3 @@ test("the group's setting outranks its workers, without a warning", () =>
     expect(await overlapOf(TWO_KEYS)).toBe(2);
     expect(warnings).toEqual([]);
   }));
-
-test('below feature level 14, the leader applies the order without storing it', () =>
-  inScene(
-    async ({ options, work, overlapOf }) => {
-      await openCore(options, 'admin').askLeader('a', Op.featureLevelRaise, { level: 13 });
-      await work();
-      await work({ ordered: 'key' });
-      expect(await overlapOf(ONE_KEY)).toBe(1);
-    },
-    { featureLevelAutoRaise: 'off' },
-  ));

@@ -142,18 +142,6 @@ test('the progress of a deleted topic does not skip lines for the next one of it
   await expect(beginning).rejects.toThrow('belongs to another topic');
 });
 
-test('an import says so if the brokers cannot remember it', SLOW, async () => {
-  const older = await TestCluster.start({ featureLevelAutoRaise: 'off' }, { groups: 1, replicas: 1 });
-  onTestFinished(() => older.stop());
-  await older.createTopic('unrecorded');
-  await cluster.createTopic('recorded');
-
-  const env = { LEDGERMQ_ENDPOINT: older.local.endpoints.join() };
-  const ran = await cli(['message', 'import', 'unrecorded', '-'], env, linesOf(1));
-  expect(ran).toMatchObject({ exit: 0, stderr: expect.stringContaining('below feature level 14') });
-  expect((await piped('recorded', linesOf(1))).stderr).not.toContain('feature level');
-});
-
 const line = (brokerName: string, deliverAtMs: number): string =>
   `${JSON.stringify({ brokerName, queueId: 0, offset: null, body: 'pay', deliverAtMs })}\n`;
 
@@ -165,7 +153,7 @@ test('salvaged delayed messages are refused while they wait in a drained broker 
 
   expect(await piped('reminders', waiting)).toMatchObject({
     exit: 1,
-    stderr: expect.stringMatching(/nothing was sent.*cluster remove c.*--again.*CHANGELOG\.md/s),
+    stderr: expect.stringMatching(/nothing was sent.*cluster remove c.*--again/s),
   });
   expect(await piped('reminders', line('a', Date.now() + DAY_MS) + waiting)).toMatchObject({ exit: 1 });
   expect(await piped('reminders', waiting, '--again')).toMatchObject({ exit: 0 });

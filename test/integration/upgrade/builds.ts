@@ -26,8 +26,6 @@ export const RELEASES: readonly Release[] = [6, 7, 8, 9, 10, 11, 12, 13, 14].map
 export const FIRST_RELEASE = releaseOf(6);
 /** 0.3.0 */
 export const FOURTH_RELEASE = releaseOf(9);
-/** 0.6.0 */
-export const SEVENTH_RELEASE = releaseOf(12);
 /** 0.7.0 */
 export const EIGHTH_RELEASE = releaseOf(13);
 /** 0.8.0, the only one whose programs must work with today's. */

@@ -1,15 +1,17 @@
+import { execFile } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import { expect, test } from 'vitest';
 import { type ClientOptions, LedgerClient } from '../../../src/index.ts';
 import { OneBroker } from '../../unit/server/one-broker.ts';
-import { buildsForTests, clientOf, FOURTH_RELEASE, NINTH_RELEASE, SEVENTH_RELEASE } from './builds.ts';
+import { buildsForTests, clientOf, EIGHTH_RELEASE, FOURTH_RELEASE, NINTH_RELEASE } from './builds.ts';
 import { OneReplica } from './one-replica.ts';
 
 const TOPIC = 'orders';
 const RIGHT = { user: 'admin', password: 'top secret' };
 
-const [last, seventh, fourth] = buildsForTests(NINTH_RELEASE, SEVENTH_RELEASE, FOURTH_RELEASE);
+const [last, eighth, fourth] = buildsForTests(NINTH_RELEASE, EIGHTH_RELEASE, FOURTH_RELEASE);
 
 function passwordFileIn(directory: string): string {
   const path = join(directory, 'password');
@@ -48,7 +50,7 @@ test("the client of 0.8.0 logs in at today's broker", async () => {
 });
 
 test.each([
-  ['0.6.0', seventh],
+  ['0.7.0', eighth],
   ['0.3.0', fourth],
 ])("today's broker refuses the client of %s, which shows the reason", async (version, build) => {
   await using broker = await OneBroker.start(() => ({}));
@@ -58,5 +60,14 @@ test.each([
       () => 'connected',
       (error: Error) => error.message,
     );
-  await expect.poll(reason).toContain(`0.7.0 or newer, but this one is ledgermq-node/${version}`);
+  await expect.poll(reason).toContain(`0.8.0 or newer, but this one is ledgermq-node/${version}`);
+});
+
+test("today's broker refuses the commands of 0.7.0, which show the reason, and admits those of 0.8.0", async () => {
+  await using broker = await OneBroker.start(() => ({}));
+  const list = (program: string) =>
+    promisify(execFile)(process.execPath, [program, 'topic', 'list', '--endpoint', broker.endpoint]);
+
+  await expect(list(eighth.program)).rejects.toThrow('0.8.0 or newer, but this one is ledgermq-cli');
+  await list(last.program);
 });

@@ -2,15 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
 import { LedgerClient } from '../../../src/index.ts';
 import { until } from '../e2e/test-cluster.ts';
-import {
-  buildsForTests,
-  clientOf,
-  EIGHTH_RELEASE,
-  FOURTH_RELEASE,
-  NINTH_RELEASE,
-  raiseWith,
-  TODAYS_PROGRAM,
-} from './builds.ts';
+import { buildsForTests, clientOf, EIGHTH_RELEASE, NINTH_RELEASE, raiseWith, TODAYS_PROGRAM } from './builds.ts';
 import { JobLoad } from './job-load.ts';
 import { Load } from './load.ts';
 import { UpgradeGroup } from './upgrade-group.ts';
@@ -19,9 +11,8 @@ const QUEUES = 4;
 const IDS = [1, 2, 3] as const;
 const HELD = { env: { LEDGERMQ_FEATURE_LEVEL_AUTO_RAISE: 'off' } };
 
-const [last, eighth, old] = buildsForTests(NINTH_RELEASE, EIGHTH_RELEASE, FOURTH_RELEASE);
+const [last, eighth] = buildsForTests(NINTH_RELEASE, EIGHTH_RELEASE);
 const LastClient = clientOf(last);
-const EighthClient = clientOf(eighth);
 
 /** Runs `work` under a load of streams and jobs from these clients. Then it checks the load, and the replicas. */
 async function withLoad(
@@ -90,36 +81,37 @@ describe('from 0.8.0, under load', () => {
     });
   });
 
-  test('a level that was held at 13 rises to 14 under a new leader, and the way back stays open', async () => {
+  test('a level that was held at 13 rises to 14 with the first new leader, and the way back stays open', async () => {
     await using group = await UpgradeGroup.make(HELD);
     await group.start(last.program);
     await group.untilLevel(NINTH_RELEASE.level - 1);
 
     await withLoad(group, [LastClient], async (load) => {
-      await replaceInTurn(group, IDS, TODAYS_PROGRAM, load);
-      await group.json('cluster', 'upgrade', '--level', String(NINTH_RELEASE.level));
+      await replaceInTurn(group, [1], TODAYS_PROGRAM, load);
+      await group.lead(1);
       await group.untilLevel(NINTH_RELEASE.level);
+      await replaceInTurn(group, [2, 3], TODAYS_PROGRAM, load);
       await replaceInTurn(group, IDS, last.program, load);
       expect(await group.levels()).toEqual(IDS.map(() => NINTH_RELEASE.level));
     });
   });
 });
 
-describe('from 0.3.0, under load', () => {
+describe('from 0.7.0, under load', () => {
   test('one at a time: the first new replica waits, and with the second the new release takes over', async () => {
     await using group = await UpgradeGroup.make();
-    await group.start(old.program);
-    await group.untilLevel(FOURTH_RELEASE.level);
+    await group.start(eighth.program);
+    await group.untilLevel(EIGHTH_RELEASE.level);
 
-    await withLoad(group, [EighthClient], async (load) => {
+    await withLoad(group, [LastClient], async (load) => {
       await group.restart(1, TODAYS_PROGRAM);
       await until('the new replica runs', async () => (await group.replica(1).status()) !== null, 60_000);
       await load.progress();
       expect(await group.replica(1).isReady()).toBe(false);
-      expect((await group.levels()).slice(1)).toEqual([FOURTH_RELEASE.level, FOURTH_RELEASE.level]);
+      expect((await group.levels()).slice(1)).toEqual([EIGHTH_RELEASE.level, EIGHTH_RELEASE.level]);
 
       await group.restart(2, TODAYS_PROGRAM);
-      await group.untilLevel(EIGHTH_RELEASE.level, [1, 2]);
+      await group.untilLevel(NINTH_RELEASE.level, [1, 2]);
       await load.progress();
 
       await group.replace(3, TODAYS_PROGRAM);
@@ -129,13 +121,13 @@ describe('from 0.3.0, under load', () => {
 
   test('all at once, after kill -9: two replicas raise the level and serve while the third is down', async () => {
     await using group = await UpgradeGroup.make();
-    await group.start(old.program);
-    await group.untilLevel(FOURTH_RELEASE.level);
+    await group.start(eighth.program);
+    await group.untilLevel(EIGHTH_RELEASE.level);
 
-    await withLoad(group, [EighthClient], async (load) => {
+    await withLoad(group, [LastClient], async (load) => {
       await group.kill();
       for (const replicaId of [1, 2]) await group.restart(replicaId, TODAYS_PROGRAM);
-      await group.untilLevel(EIGHTH_RELEASE.level, [1, 2]);
+      await group.untilLevel(NINTH_RELEASE.level, [1, 2]);
       await load.progress();
 
       await group.replace(3, TODAYS_PROGRAM);

@@ -6,16 +6,16 @@ import { LedgerClient } from '../../../src/index.ts';
 import { tempDisk } from '../../tools/support/temp-disk.ts';
 import { cli } from '../../unit/cli/run.ts';
 import { drain, texts, until } from '../e2e/test-cluster.ts';
-import { buildsForTests, clientOf, EIGHTH_RELEASE, SEVENTH_RELEASE, TODAYS_PROGRAM } from './builds.ts';
+import { buildsForTests, clientOf, EIGHTH_RELEASE, NINTH_RELEASE, TODAYS_PROGRAM } from './builds.ts';
 import { OneReplica } from './one-replica.ts';
 
 const QUEUE = { topic: 'orders', brokerName: 'a', queueId: 0 };
 const TIMEOUT_MS = 90_000;
 
-const [last, old] = buildsForTests(EIGHTH_RELEASE, SEVENTH_RELEASE);
+const [last, old] = buildsForTests(NINTH_RELEASE, EIGHTH_RELEASE);
 
 test.each(['standby', 'site that serves'])(
-  'two sites of 0.6.0 lose nothing in a promotion, if the %s is upgraded first',
+  'two sites of 0.7.0 lose nothing in a promotion, if the %s is upgraded first',
   async (first) => {
     const archive = join(tempDisk().directory, 'archive');
     mkdirSync(archive);
@@ -42,7 +42,7 @@ test.each(['standby', 'site that serves'])(
       await east.start(TODAYS_PROGRAM);
       await expect
         .poll(async () => JSON.stringify(await standby('status')), { timeout: TIMEOUT_MS })
-        .toMatch(/supports only 12; upgrade this site/);
+        .toMatch(/supports only 13; upgrade this site/);
     }
     await west.stop();
     await send('between');

@@ -143,6 +143,7 @@ export class BrokerHarness {
       >
     > & {
       routing?: FakeRoutes;
+      newestFeatureLevel?: number;
     } = {},
   ) {
     const brokerName = cluster.brokerName ?? 'broker-a';
@@ -151,6 +152,7 @@ export class BrokerHarness {
       queues: this.queues,
       ids: this.ids,
       budget: pacing.stateBudget(),
+      newestFeatureLevel: cluster.newestFeatureLevel ?? NEWEST_FEATURE_LEVEL,
     });
     this.routing = cluster.routing ?? new FakeRoutes(brokerName);
     this.replica = new FakeReplica({ machine: this.machine, ...(segmentBytes === undefined ? {} : { segmentBytes }) });

@@ -1,5 +1,4 @@
 import type { BrokerLimits } from '../../../src/broker/limits.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
 import type { PopChangeRequest, PopDelivery, PopRequest, PopResponse } from '../../../src/protocol/operations/pops.ts';
 import { Op, type ResponseBody } from '../../../src/protocol/operations.ts';
 import { Property } from '../../../src/protocol/properties.ts';
@@ -17,8 +16,8 @@ const TURNS = 40;
 export class PopBroker extends BrokerHarness {
   #sent = 0;
 
-  constructor(queues = 1, level = NEWEST_FEATURE_LEVEL, segmentBytes?: number, limits: Partial<BrokerLimits> = {}) {
-    super(limits, segmentBytes, {}, { featureLevel: { announcedLevel: () => level, autoRaise: true } });
+  constructor(queues = 1, segmentBytes?: number, limits: Partial<BrokerLimits> = {}) {
+    super(limits, segmentBytes);
     this.replica.leadReady();
     this.replica.settle();
     this.ask(this.session(), Op.topicPut, newTopic(this, 'T', { queues }));

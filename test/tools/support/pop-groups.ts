@@ -1,6 +1,7 @@
 import { ClientCore } from '../../../src/client/client-core.ts';
 import { Warnings } from '../../../src/client/warnings.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
+import type { ReleasedJob } from '../../../src/protocol/operations/pops.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { makeBatch } from './fake-broker.ts';
 import { ManualClock } from './manual-clock.ts';
@@ -17,6 +18,7 @@ interface PopFields {
   readonly begun?: boolean;
   readonly count?: number;
   readonly state?: string;
+  readonly jobs?: readonly ReleasedJob[];
 }
 
 /**
@@ -52,6 +54,7 @@ export function popGroups(
     if (op === Op.popAck) return { body: { errors: request.receipts.map(() => 0) } };
     if (op === Op.popAckRanges) return { body: { expired: [] } };
     if (op === Op.popChange) return { body: { checkpoint: 1, count: request.count ?? 1 } };
+    if (op === Op.popRelease) return { body: { errors: request.jobs?.map(() => 0) } };
     if (op === Op.popDeadLetter) return { body: {} };
     if (op === Op.popRenew) return { body: { isRenewed: true, lost: [] } };
     if (op === Op.popEnd) {

@@ -32,8 +32,10 @@ async function started(options: Partial<PopConsumerOptions>, ...groups: Paramete
   const requestsOf = (op: number) => broker.requests.filter((_request, i) => broker.asked[i] === op);
   /** What the brokers were told about messages. */
   const told = (): string[] =>
-    broker.requests.flatMap(({ begun, invisibleMs, count = 1 }, i) => {
+    broker.requests.flatMap(({ begun, invisibleMs, count = 1, jobs = [] }, i) => {
       const op = broker.asked[i];
+      if (op === Op.popRelease)
+        return jobs.map((job) => `${job.as === 'failed' ? 'hide' : 'return'} ${job.invisibleMs}`);
       if (op === Op.popChange) return Array<string>(count).fill(`${begun ? 'hide' : 'return'} ${invisibleMs}`);
       return op === Op.popAck ? ['ack'] : op === Op.popDeadLetter ? ['dead'] : [];
     });

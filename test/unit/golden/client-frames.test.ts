@@ -12,6 +12,7 @@ import { forEachSendAck, SendAckWriter } from '../../../src/protocol/send-acks.t
 import { PUSHES, REQUESTS, RESPONSES } from '../protocol/samples.ts';
 import { golden, PINNED_LEVELS } from './golden.ts';
 import { LATER_FIELDS } from './later-fields.ts';
+import { withoutRetired } from './retired-fields.ts';
 
 const RAW = Uint8Array.of(1, 2, 3);
 const NO_RAW = new Uint8Array(0);
@@ -137,11 +138,14 @@ describe('golden files', () => {
       ]);
       const frames = PINNED_LEVELS.includes(level) ? golden(`later-fields-${level}`, made) : made;
       for (const { op, body } of requests)
-        expect(decodeRequest(frames.get(`request ${op}`) as Uint8Array)).toMatchObject({ op, body });
+        expect(decodeRequest(frames.get(`request ${op}`) as Uint8Array)).toMatchObject({
+          op,
+          body: withoutRetired(body),
+        });
       for (const { op, body } of responses)
         expect(decodeBrokerFrame(frames.get(`response ${op}`) as Uint8Array, () => op)).toMatchObject({
           kind: 'response',
-          body,
+          body: withoutRetired(body),
         });
     },
   );

@@ -1,5 +1,6 @@
 import { Op, type Requests, type Responses } from '../../../src/protocol/operations.ts';
 import { REQUESTS, RESPONSES } from '../protocol/samples.ts';
+import { retired } from './retired-fields.ts';
 
 const schedule = REQUESTS[Op.scheduleSet];
 const place = { topic: 't', queueId: 3, offset: 9 };
@@ -28,7 +29,7 @@ const requests: Partial<Requests> = {
   [Op.groupIsolate]: { ...REQUESTS[Op.groupIsolate], isOver: true },
   [Op.topicPut]: { ...REQUESTS[Op.topicPut], replaces: 78 },
   [Op.delayList]: { ...REQUESTS[Op.delayList], countsWaiting: true },
-  [Op.pop]: { ...REQUESTS[Op.pop], consumer: { kind: 'handler', isHttp: true }, relaysNotes: true },
+  [Op.pop]: { ...REQUESTS[Op.pop], consumer: { kind: 'handler', isHttp: true }, ...retired({ relaysNotes: true }) },
   [Op.popEnd]: { ...REQUESTS[Op.popEnd], consumer: 'c' },
   [Op.popRenew]: { ...REQUESTS[Op.popRenew], httpWorker: { id: 'w', address: '10.0.0.7' } },
   [Op.jobList]: { ...REQUESTS[Op.jobList], isReadElsewhere: true },
@@ -38,14 +39,14 @@ const requests: Partial<Requests> = {
   [Op.jobQueueHealth]: { ...REQUESTS[Op.jobQueueHealth], withStreams: true },
 
   // The operations of this level have optional fields that their samples lack.
-  [Op.topicSeal]: { ...REQUESTS[Op.topicSeal], purpose: 'drain', isLenient: true },
+  [Op.topicSeal]: { ...REQUESTS[Op.topicSeal], purpose: 'drain', ...retired({ isLenient: true }) },
   [Op.moveExpect]: { ...REQUESTS[Op.moveExpect], from: 'a' },
   [Op.moveJobsIn]: { ...REQUESTS[Op.moveJobsIn], jobs: [{ queueId: 1, sizeBytes: 120 }] },
   [Op.moveKeysOut]: { topic: 't', stored: REQUESTS[Op.moveKeysIn].keys },
 };
 
 const responses: Partial<Responses> = {
-  [Op.hello]: { ...RESPONSES[Op.hello], routeVersions: true, mayBeReplaced: true },
+  [Op.hello]: { ...RESPONSES[Op.hello], ...retired({ routeVersions: true }), mayBeReplaced: true },
   [Op.authenticate]: { ...RESPONSES[Op.authenticate], scope: 's' },
   [Op.queueRange]: { ...RESPONSES[Op.queueRange], deleted: 2, shift: 2 ** 47, offset: 7 },
   [Op.topicList]: {
@@ -55,7 +56,7 @@ const responses: Partial<Responses> = {
       shifts: [2 ** 47],
       movedAway: 'move',
     })),
-    seals: true,
+    ...retired({ seals: true }),
     elsewhere: ['u'],
   },
   [Op.groupList]: { groups: RESPONSES[Op.groupList].groups.map((group) => ({ ...group, retrying: 4 })) },

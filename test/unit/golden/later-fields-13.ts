@@ -1,5 +1,6 @@
 import { Op, type Requests, type Responses } from '../../../src/protocol/operations.ts';
 import { REQUESTS, RESPONSES } from '../protocol/samples.ts';
+import { retired } from './retired-fields.ts';
 
 const diagnosis = RESPONSES[Op.diagnose];
 const refusal = {
@@ -20,7 +21,7 @@ const requests: Partial<Requests> = {
 };
 
 const responses: Partial<Responses> = {
-  [Op.topicList]: { ...RESPONSES[Op.topicList], fences: true },
+  [Op.topicList]: { ...RESPONSES[Op.topicList], ...retired({ fences: true }) },
   [Op.moveStatus]: { ...RESPONSES[Op.moveStatus], takesLongDelays: true },
   [Op.diagnose]: {
     ...diagnosis,

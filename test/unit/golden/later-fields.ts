@@ -3,6 +3,7 @@ import { REQUESTS, RESPONSES } from '../protocol/samples.ts';
 import { LEVEL_12_FIELDS } from './later-fields-12.ts';
 import { LEVEL_13_FIELDS } from './later-fields-13.ts';
 import { LEVEL_14_FIELDS } from './later-fields-14.ts';
+import { retired } from './retired-fields.ts';
 
 /**
  * Bodies with every field that came after the first version of their operation, by the feature level whose releases say
@@ -102,7 +103,7 @@ export const LATER_FIELDS: ReadonlyMap<number, LaterFields> = new Map<number, La
         [Op.hello]: {
           ...RESPONSES[Op.hello],
           autoCreateTopics: true,
-          series: true,
+          ...retired({ series: true }),
           auth: { data: 'r=n,s=cA==,i=4096' },
         },
         [Op.groupJoin]: {
@@ -134,7 +135,7 @@ export const LATER_FIELDS: ReadonlyMap<number, LaterFields> = new Map<number, La
     {
       requests: {
         [Op.topicList]: { ...REQUESTS[Op.topicList], confinedTo: 'a' },
-        [Op.pop]: { ...REQUESTS[Op.pop], knowsNotes: true, knowsFlat: true, isTimed: true },
+        [Op.pop]: { ...REQUESTS[Op.pop], ...retired({ knowsNotes: true }), knowsFlat: true, isTimed: true },
         [Op.popChange]: { ...REQUESTS[Op.popChange], isWaiting: true, unstarted: [9] },
         [Op.popRenew]: { ...REQUESTS[Op.popRenew], worker: 'closing' },
         [Op.jobRemove]: { ...REQUESTS[Op.jobRemove], force: true },

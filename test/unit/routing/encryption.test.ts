@@ -120,10 +120,10 @@ describe('a confidential item', () => {
   });
 });
 
-test('an unencrypted datagram is refused, and does not count as that of another cluster', () => {
+test('an unencrypted datagram is refused', () => {
   const bytes = datagram(codec());
   bytes[1] = 1;
-  expect(codec().open(bytes)).toBe('unencrypted');
+  expect(codec().open(bytes)).toBe('foreign');
 });
 
 describe('a cluster of brokers', () => {

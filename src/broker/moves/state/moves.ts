@@ -70,7 +70,7 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
   readonly parcels = new Map<number, Parcel>();
   /** The broker groups that may have keys and unfinished jobs, each with the log time at which it was last added. */
   readonly formerHomes = new Map<number, Map<string, number>>();
-  /** Only leaders of 0.7.0 read it: the topics that do not wait for a silent former home. */
+  /** Only snapshots need it. Before 0.8.0, these topics did not wait for a silent former home. */
   readonly lenient = new Set<number>();
   /** The log time at which this process has applied the last confirmation of a parcel. It is not part of the state. */
   readonly confirmedMs = new Map<number, number>();

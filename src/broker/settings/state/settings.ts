@@ -33,7 +33,7 @@ export const SETTINGS = {
    * never.
    */
   groupIdleMs: { initial: 30 * 24 * 3_600_000, min: 0, max: Number.MAX_SAFE_INTEGER, level: LevelOf.groupRemoval },
-  /** 1: the group was formed at feature level 7 or higher. Only snapshots and the replicas of 0.7.0 need it. */
+  /** 1: the group was formed at feature level 7 or higher. Only snapshots need it. */
   diskThresholds: { initial: 0, min: 0, max: 1, level: LevelOf.diskThresholds },
   /** Index in POLICY_SETTINGS (retention/backlog/state/policies.ts). */
   backlogPolicy: { initial: 0, min: 0, max: 2, level: LevelOf.keptBacklogs },

@@ -51,7 +51,7 @@ export class Load {
     return Load.#start(site, topic, [endpointOf(site, 'ws')], { password }, { ...loginOf(topic), ...variables });
   }
 
-  /** Like `start`, with the client of 0.7.0, and without a login. */
+  /** Like `start`, with the client of 0.8.0, and without a login. */
   static async startReleased(site: Site, topic: string): Promise<Load> {
     await site.ledgermq(`topic create ${topic} --queues 4`);
     return Load.#start(site, topic, [endpointOf(site, 'ws')], {}, {}, 'released');

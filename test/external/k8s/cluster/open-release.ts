@@ -6,31 +6,26 @@ import { runbook } from './runbook.ts';
 import { adminPasswordOf, expectLoginRequired, makeUser } from './security.ts';
 import type { Site } from './site.ts';
 
-/** The output of `helm package k8s` in the checkout of 0.7.0. */
+/** The output of `helm package k8s` in the checkout of 0.8.0. */
 const RELEASED_CHART = join(import.meta.dirname, '../released-chart.tar.gz');
 const UPGRADE = 'helm upgrade ledgermq ./k8s -n ledgermq';
 const BOTH_CHOICES = /nothing was changed.*clientAccess=observe.*clientAccess=open/s;
 const secure = runbook('kubernetes-operating.md', 'Secure a running cluster');
 
-/** A release of 0.7.0 with its defaults, and a client without a login. */
+/** An open release of 0.8.0, and a client without a login. */
 export function openRelease(site: Site): void {
   let anonymous: Load;
 
-  site.scenario('an open release of 0.7.0 is not upgraded until its owner has chosen', async () => {
+  site.scenario("an open release of 0.8.0 is not upgraded with values that lack its owner's choice", async () => {
     await site.run(
-      `helm install ledgermq '${RELEASED_CHART}' -n ledgermq --create-namespace --wait --set image.tag=released`,
+      `helm install ledgermq '${RELEASED_CHART}' -n ledgermq --create-namespace --wait --set image.tag=released,settings.clientAccess=open`,
     );
     await site.settled(3);
-    expect(await site.ledgermq('--version')).toContain('0.7.0');
+    expect(await site.ledgermq('--version')).toContain('0.8.0');
     anonymous = await Load.startReleased(site, 'plain');
     const pods = await site.podIds();
 
-    const flags = [
-      '',
-      '--reuse-values',
-      '--reset-then-reuse-values',
-      '--set security.enabled=true,security.optional=true',
-    ];
+    const flags = ['--reset-values', '--set security.enabled=true,security.optional=true'];
     for (const each of flags) expect(await site.refusal(`${UPGRADE} ${each}`), each).toMatch(BOTH_CHOICES);
     const keptOpen = await site.run(`${UPGRADE} --dry-run=server --set settings.clientAccess=open`);
     expect(keptOpen).toContain('{ name: LEDGERMQ_CLIENT_ACCESS, value: "open" }');

@@ -55,18 +55,6 @@ test('topic update names the producers that it cannot stop, group explain shows 
   });
 });
 
-test('the commands that move keys accept --keep-order and --yes, and their help shows neither', async () => {
-  const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
-  onTestFinished(() => cluster.stop());
-  await cluster.json('topic', 'create', 'orders');
-
-  for (const line of ['topic update orders --queues 9', 'cluster drain a']) {
-    const args = line.split(' ');
-    expect(await cluster.cli(...args, '--keep-order', '--yes')).toMatchObject({ exit: 0, stderr: '' });
-    expect((await cluster.cli(...args, '--help')).stdout).not.toMatch(/--keep-order|--yes/);
-  }
-});
-
 test('definitions apply continues a change that has left delayed messages behind', async () => {
   const cluster = await TestCluster.start({}, { groups: 1, replicas: 1 });
   onTestFinished(() => cluster.stop());

@@ -194,7 +194,7 @@ test('results hold up a removal, and their default retention is no definition', 
     'has results of jobs (1), which cannot move\nThese job queues keep results there: parts.',
   );
   expect(await cli(['cluster', 'drain', 'a'], env)).toMatchObject({ exit: 0, stderr });
-  expect(await cli(['cluster', 'remove', 'a', '--yes'], env)).toMatchObject({ exit: 1, stderr });
+  expect(await cli(['cluster', 'remove', 'a'], env)).toMatchObject({ exit: 1, stderr });
   expect(await cli(['cluster', 'remove', 'a', '--force'], env)).toMatchObject({
     exit: 0,
     stderr: expect.stringContaining('given up with a: it keeps 1 result of jobs'),

@@ -5,8 +5,7 @@ import { type Cluster, simulate } from '../../jobs/cluster.ts';
 
 const MIB = 2 ** 20;
 const RETENTION = { retentionBytes: 32 * MIB };
-const REFUSAL =
-  /^BAD_REQUEST: consumer group billing is new in topic orders, .* 2 stored messages.*'first'.*'last'.*CHANGELOG/;
+const REFUSAL = /^BAD_REQUEST: consumer group billing is new in topic orders, .* 2 stored messages.*'first'.*'last'/;
 
 interface Options {
   readonly group: string;

@@ -1,6 +1,5 @@
 /** A reminder that is sent after a change does not overtake those of its key and level that are still on their way. */
 import { describe, expect, test } from 'vitest';
-import { hasMoveMark } from '../../../../src/broker/moves/state/moved-batch.ts';
 import type { Interceptor } from '../../../../src/client/admin/group-port.ts';
 import type { Carried } from '../../../../src/client/admin/topics/parcel-carrier.ts';
 import { TopicAdmin } from '../../../../src/client/admin/topics/topic-admin.ts';
@@ -108,29 +107,6 @@ test('a move reports an obstacle that only the release in the new home meets', (
     await lab.topics.update('j', {});
     await expectInOrder(2);
   }));
-
-test('a broker group below feature level 14 gets no job with the mark of a delay level', () =>
-  inLab(
-    async (lab) => {
-      for (const name of ['a', 'b']) await lab.port.askLeader(name, Op.featureLevelRaise, { level: 14 });
-      const { send, expectInOrder } = await remindersIn(lab);
-      await send(0, [MOVING]);
-      for (const queues of [2, 3]) await expect(lab.mortal(packs).update('j', { queues })).rejects.toThrow();
-
-      const arePlain: boolean[] = [];
-      const intercept: Interceptor = (request, send) => {
-        if (request.brokerName === 'c' && request.op === Op.moveJobsIn && request.sent !== undefined)
-          arePlain.push(hasMoveMark(request.sent, 'plain'));
-        return send(request);
-      };
-      await new TopicAdmin(lab.port.through(intercept)).move('j', 'c');
-      expect(arePlain).toEqual([true]);
-      await expectInOrder(1, [MOVING]);
-      await expectNoHold(lab);
-    },
-    1,
-    { featureLevelAutoRaise: 'off' },
-  ));
 
 test.each<[string, Change]>([
   ['moves the keys on', (topics) => topics.update('j', { queues: 2 }, ['c'])],

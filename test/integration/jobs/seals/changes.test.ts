@@ -126,13 +126,6 @@ describe('behind an older message that does not end', () => {
     }),
   );
 
-  test('an ordered stream also waits to its end at a seal that a client of 0.7.0 has asked for', () =>
-    inLab(3, async (lab) => {
-      const asOlderClient = lab.rewriting((op, body) => (op === Op.topicSeal ? { ...body, isLenient: true } : body));
-      const start = (handler: Handle) => READERS['ordered streams'](lab, handler);
-      expect(await waitOf({ ...lab, topics: asOlderClient }, start)).toBeGreaterThan(SLOW_MS - 6_000);
-    }));
-
   test.each<[string, (lab: Lab, handler: Handle) => Promise<unknown>]>([
     ['a stream', ({ app }, handler) => app.consumer({ group, topic, heartbeatIntervalMs: 5_000, handler }).start()],
     ['a worker', ({ app }, handler) => app.jobs(topic).work(handler)],

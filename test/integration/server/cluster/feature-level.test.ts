@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { LOWEST_SERVED_LEVEL, NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import { AnnouncedLevels } from '../../../../src/server/cluster/announced-levels.ts';
+import { NEXT_LEVEL } from '../../../tools/support/next-level.ts';
 import { Group } from '../../../unit/replica/loaded-group.ts';
 import { metricValue, TestGroup } from '../../../unit/server/group.ts';
 
@@ -43,16 +44,14 @@ describe('feature level of a group', () => {
       for (const other of [1, 2, 3]) expect(level((await group.get(other, '/metrics')).text)).toBe(LOWEST_SERVED_LEVEL);
       await group.servers.get(id)?.drain();
       await group.servers.get(id)?.stop();
-      group.newestFeatureLevel = undefined;
+      group.newestFeatureLevel = NEXT_LEVEL;
       await group.start(id);
       await group.ready();
     }
-    for (const id of [1, 2, 3]) await group.until(id, '/metrics', ({ text }) => level(text) === NEWEST_FEATURE_LEVEL);
+    for (const id of [1, 2, 3]) await group.until(id, '/metrics', ({ text }) => level(text) === NEXT_LEVEL);
     expect(group.lines.filter((line) => line.includes('feature level raised')).map((line) => line.trim())).toEqual([
       expect.stringContaining(`"from":1,"to":${LOWEST_SERVED_LEVEL},"by":"this release serves no lower level"`),
-      expect.stringContaining(
-        `"from":${LOWEST_SERVED_LEVEL},"to":${NEWEST_FEATURE_LEVEL},"by":"all members announce it"`,
-      ),
+      expect.stringContaining(`"from":${LOWEST_SERVED_LEVEL},"to":${NEXT_LEVEL},"by":"all members announce it"`),
     ]);
 
     await group.servers.get(2)?.stop();
@@ -60,7 +59,7 @@ describe('feature level of a group', () => {
     await group.start(2);
     const end = await group.servers.get(2)?.ended;
     expect(end?.message).toContain(
-      `feature level ${NEWEST_FEATURE_LEVEL}, but this release supports only ${LOWEST_SERVED_LEVEL}`,
+      `feature level ${NEXT_LEVEL}, but this release supports only ${LOWEST_SERVED_LEVEL}`,
     );
     expect(end?.message).toContain('start the newer release');
   });
@@ -74,20 +73,21 @@ describe('the lowest level that is served', () => {
     'featureLevelAutoRaise=%s: a leader raises to it with one replica down, which follows when it returns',
     async (featureLevelAutoRaise) => {
       const group = new Group(1, { featureLevelAutoRaise });
-      for (const id of ALL) group.start(id, ALL);
+      const start = (id: number) => group.start(id, ALL, { newestFeatureLevel: NEXT_LEVEL });
+      for (const id of ALL) start(id);
       while ([...group.servers.values()].filter(({ replica }) => replica !== null).length < 3) await group.pass(1);
       expect(levelsOf(group)).toEqual([1, 1, 1]);
       // After a restart, the others have not heard which level replica 3 supports.
       for (const id of ALL) group.kill(id);
-      for (const id of [1, 2]) group.start(id, ALL);
+      for (const id of [1, 2]) start(id);
 
       await group.pass(10_000);
       expect(levelsOf(group)).toEqual([LOWEST_SERVED_LEVEL, LOWEST_SERVED_LEVEL]);
       expect(group.leader?.broker?.ready).toBe(true);
 
-      group.start(3, ALL);
+      start(3);
       await group.pass(20_000);
-      const level = featureLevelAutoRaise === 'on' ? NEWEST_FEATURE_LEVEL : LOWEST_SERVED_LEVEL;
+      const level = featureLevelAutoRaise === 'on' ? NEXT_LEVEL : LOWEST_SERVED_LEVEL;
       expect(levelsOf(group)).toEqual([level, level, level]);
       group.expectIdentical();
     },

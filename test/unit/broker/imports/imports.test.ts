@@ -1,7 +1,6 @@
 import { expect, test } from 'vitest';
 import { Imports } from '../../../../src/broker/imports/state.ts';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import { LevelOf } from '../../../../src/broker/settings/state/feature-level.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
 import { deletedTopic, newTopic } from '../../../tools/support/topic-requests.ts';
@@ -10,9 +9,8 @@ const BEGUN = { startedMs: 2 ** 40, layout: 7, isFinished: false };
 const FINISHED = { ...BEGUN, isFinished: true };
 const LATER = { ...BEGUN, startedMs: 2 ** 41 };
 
-function ready(level: number = LevelOf.importRecords): BrokerHarness {
+function ready(): BrokerHarness {
   const broker = new BrokerHarness();
-  broker.featureLevel.announcedLevel = () => level;
   broker.replica.leadReady();
   for (const topic of ['T', 'U']) broker.ask(broker.session(), Op.topicPut, newTopic(broker, topic));
   return broker;
@@ -57,8 +55,4 @@ test('a full table drops the row that has not changed for longest', () => {
 
   const digests = (imports.pack() as string[][]).map(([, digest]) => digest);
   expect([digests.length, digests.includes('0'), digests.includes('1')]).toEqual([StateLimits.maxImports, true, false]);
-});
-
-test('below its feature level nothing is recorded', () => {
-  expect(record(ready(LevelOf.importRecords - 1), BEGUN)).toBe('FEATURE_LEVEL');
 });

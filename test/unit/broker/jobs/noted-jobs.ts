@@ -27,7 +27,7 @@ export class Notes extends SmallDisks {
   }
 
   async take() {
-    const { queueId, checkpoint, baseOffset: offset } = await this.pop({ maxMessages: 1, knowsNotes: true });
+    const { queueId, checkpoint, baseOffset: offset } = await this.pop({ maxMessages: 1 });
     return { queueId, checkpoint, offset };
   }
 

@@ -4,7 +4,6 @@ import { bucketOf } from '../../../../src/broker/delay/state/timer-wheel.ts';
 import { WaitingReferences } from '../../../../src/broker/delay/waiting-references.ts';
 import { StateLimits } from '../../../../src/broker/limits.ts';
 import { PendingCommands } from '../../../../src/broker/proposals/pending-commands.ts';
-import { LevelOf } from '../../../../src/broker/settings/state/feature-level.ts';
 import { encodeCommand } from '../../../../src/broker/state/commands.ts';
 import type { QueueState } from '../../../../src/broker/topics/state/topics.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
@@ -12,7 +11,7 @@ import { Property } from '../../../../src/protocol/properties.ts';
 import { BatchFlag } from '../../../../src/protocol/record-batch.ts';
 import { tagHash } from '../../../../src/protocol/tag-hash.ts';
 import { EntryType } from '../../../../src/replica/types.ts';
-import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
+import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import { newTopic } from '../../../tools/support/topic-requests.ts';
 import { SecuredBroker } from '../access/secured.ts';
 import { DAY, SmallDisks } from '../retention/backlog/small-disks.ts';
@@ -326,7 +325,7 @@ test('a message stays with an earlier one of its key whose timer is postponed wh
   expect((await group.ask(Op.moveJobsOut, { topic: 'q', stored: 0 })).parcel?.jobs).toHaveLength(1);
 });
 
-test('a message stays if no former layout gave its key that queue, as with a custom selector of 0.7.0', async () => {
+test('a message stays if no former layout gave its key that queue, as with a custom selector before 0.8.0', async () => {
   const group = await new Group().remind(1);
   await group.grow();
   await group.follow();
@@ -356,18 +355,6 @@ test('a walk does not end a hold that a later change has renewed', async () => {
 
   await group.ask(Op.moveSettle, { topic: 'q', hold: delayed?.hold ?? 0 });
   expect(group.state.keyMoves.holds.size).toBe(1);
-});
-
-test('below its feature level, no topic can be armed', async () => {
-  const broker = new BrokerHarness();
-  broker.featureLevel.announcedLevel = () => LevelOf.keyMoves - 1;
-  broker.replica.leadReady();
-  const session = broker.session();
-  broker.ask(session, Op.topicPut, recordOf(1, 2));
-
-  const id = broker.request(session, Op.moveArm, { topic: 'q' });
-  await nextTurn();
-  expect(session.answers.get(id)).toBe('FEATURE_LEVEL');
 });
 
 test.each([

@@ -174,7 +174,7 @@ test.each([
   ['without order', {}],
 ])('a pop %s continues behind waiting messages that retention has deleted', async (_kind, wanted) => {
   const segmentBytes = 64 * 1024;
-  const broker = new KeyBroker(2, undefined, segmentBytes);
+  const broker = new KeyBroker(2, segmentBytes);
   broker.store('aaa');
   broker.change(broker.consumer, await broker.take(), 0, FAILED);
   for (let i = 0; i < 8; i++) broker.sent(broker.consumer, 'T', 1, makeBatch({ bodyBytes: 14_000 }));

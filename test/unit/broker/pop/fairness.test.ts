@@ -551,7 +551,7 @@ describe('failures', () => {
 
   test('jobs that retention has deleted end, whether they wait or retry', async () => {
     const segmentBytes = 64 * 1024;
-    const broker = new FairBroker(2, undefined, segmentBytes).store('aaa').fair({ concurrency: 1 });
+    const broker = new FairBroker(2, segmentBytes).store('aaa').fair({ concurrency: 1 });
     const first = { queueId: 0 };
     broker.fail(await broker.take(1, first));
     for (let i = 0; i < 8; i++) broker.sent(broker.worker, 'T', 1, makeBatch({ bodyBytes: 14_000 }));

@@ -11,7 +11,7 @@ const QUEUES = [0, 1, 2, 3];
 
 /** Batches of these sizes, which alternate in four queues and are only in the files. */
 function backlog(sizes: readonly number[], { segmentBytes = 1 << 30, queues = QUEUES.length } = {}) {
-  const broker = new PopBroker(queues, undefined, segmentBytes);
+  const broker = new PopBroker(queues, segmentBytes);
   const batches = sizes.map((bodyBytes, idLow) => makeBatch({ idLow, bodyBytes }));
   for (const [i, batch] of batches.entries()) broker.sent(broker.session(), 'T', i % QUEUES.length, batch);
   broker.replica.hotFrom = Number.POSITIVE_INFINITY;

@@ -192,7 +192,7 @@ describe('quotas', () => {
   });
 
   // Otherwise a quota of no connections for all clients could never be removed.
-  test.each(['ledgermq-cli', 'ledgermq-cli/0.8.0'])('whatever the quotas are, %s is let in', (agent) => {
+  test.each(['ledgermq-cli/0.8.0', 'ledgermq-cli/0.9.0'])('whatever the quotas are, %s is let in', (agent) => {
     const broker = ready();
     broker.ask(broker.session(), Op.quotaSet, client('*', { connections: 0 }));
     expect(open(broker, 'application')).toBe('QUOTA_EXCEEDED');

@@ -23,12 +23,3 @@ test('the flag `parts` of a search by key is not taken for the parts of a send',
     { topic: 't' },
   ]);
 });
-
-test("a command's question whether delayed messages can follow their keys is no refusal during an upgrade", () => {
-  const table = new RefusalTable(new FakeClock());
-  const asker = { clientId: 'c', address: '', agent: '', identity: null };
-
-  table.refused(asker, { op: Op.moveArm, body: { topic: 't' } }, 'FEATURE_LEVEL');
-
-  expect(table.rows()).toEqual([]);
-});

@@ -1,7 +1,6 @@
 import { Cron } from 'croner';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
 import { encodeCommand } from '../../../../src/broker/state/commands.ts';
 import { encodeOccurrence, OCCURRENCE_PROPERTY } from '../../../../src/protocol/occurrence.ts';
 import { MAX_RECENT_RUNS, type ScheduleTiming } from '../../../../src/protocol/operations/schedules.ts';
@@ -209,17 +208,14 @@ describe('changes', () => {
     expect(new Set(broker.placed.map(({ msgId }) => msgId)).size).toBe(3);
   });
 
-  test.each([
-    [FEATURE_LEVELS.v13, 0],
-    [FEATURE_LEVELS.v14, MAX_RECENT_RUNS],
-  ])('at level %i, it remembers %i extra runs, also in a snapshot, until its next occurrence', (level, count) => {
-    const broker = new SchedulingBroker(level);
+  test('it remembers its last extra runs, also in a snapshot, until its next occurrence', () => {
+    const broker = new SchedulingBroker();
     broker.set({ everyMs: 10_000, startAtMs: broker.nowMs + 10_000 });
     for (let run = 0; run < 20; run++) broker.ask(broker.operator, Op.scheduleRun, NAMED);
     broker.run(500);
     broker.failOver();
     const numbers = broker.shown()?.recentRuns?.map(({ number }) => number) ?? [];
-    expect(numbers).toEqual(Array.from({ length: count }, (_, i) => 21 - count + i));
+    expect(numbers).toEqual(Array.from({ length: MAX_RECENT_RUNS }, (_, i) => 21 - MAX_RECENT_RUNS + i));
 
     broker.run(10_000);
     expect(broker.shown()).not.toHaveProperty('recentRuns');

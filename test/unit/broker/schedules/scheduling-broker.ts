@@ -1,5 +1,4 @@
 import { expect } from 'vitest';
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import { ReceivedBatch, type ReceivedMessage } from '../../../../src/client/message.ts';
 import type { ListedSchedule, MessageTemplate, ScheduleTiming } from '../../../../src/protocol/operations/schedules.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
@@ -16,8 +15,8 @@ export class SchedulingBroker extends BrokerHarness {
   /** The messages that were placed in a queue, in log order. */
   readonly placed: ReceivedMessage[] = [];
 
-  constructor(level = NEWEST_FEATURE_LEVEL) {
-    super({}, undefined, {}, { featureLevel: { announcedLevel: () => level, autoRaise: true } });
+  constructor() {
+    super();
     const apply = this.machine.apply.bind(this.machine);
     this.machine.apply = (entry): void => {
       const queue =

@@ -1,11 +1,9 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import { LevelOf } from '../../../../src/broker/settings/state/feature-level.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { BatchFlag } from '../../../../src/protocol/record-batch.ts';
-import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
-import { deletedTopic, newTopic } from '../../../tools/support/topic-requests.ts';
+import { deletedTopic } from '../../../tools/support/topic-requests.ts';
 import { type Half, TransactionBroker } from '../../../tools/support/transaction-broker.ts';
 
 /** The bodies in queue 0 of T. A body is the number of its half message, from 1. */
@@ -121,23 +119,6 @@ describe('a commit before its turn', () => {
     ]);
     expectEqualCopies(broker);
   });
-});
-
-test('below its feature level, a transaction joins no line, and the snapshot has no keys', () => {
-  const [keyed, keyless] = [{ orderingKey: 'ann' }, {}].map((key) => {
-    const harness = new BrokerHarness();
-    harness.featureLevel.announcedLevel = () => LevelOf.keyLines - 1;
-    harness.replica.leadReady();
-    const session = harness.session();
-    harness.ask(session, Op.topicPut, newTopic(harness, 'T'));
-    harness.sent(session, 'T', 0, makeBatch({ half: 'shop', producerId: 1, ...key }));
-
-    const [half = expect.unreachable()] = harness.machine.transactions.halfMessages.all();
-    const { transaction, messageId } = half;
-    expect(harness.ask(session, Op.transactionJoin, { transaction, messageId })).toEqual({});
-    return harness.machine.snapshot().length;
-  });
-  expect(keyed).toBe(keyless);
 });
 
 test('a stuck key is refused at its limit, while the other keys of its producer group go on', () => {

@@ -75,7 +75,6 @@ test('a refusal names the source of the host, and each of its two choices ends i
   const env = { LEDGERMQ_HOST: '::' };
   for (const problem of problemsOf({ env })) {
     const [reason, ...choices] = problem.split('\n');
-    expect(choices.pop()).toContain('CHANGELOG.md');
     expect(reason).toMatch(/^LEDGERMQ_HOST: other machines may reach ::/);
     expect(choices).toHaveLength(2);
 

@@ -31,7 +31,7 @@ export class Results extends SmallDisks {
 
   async finish(idLow: number, json: string): Promise<void> {
     this.add(idLow);
-    const { queueId, checkpoint, baseOffset: offset } = await this.pop({ maxMessages: 1, knowsNotes: true });
+    const { queueId, checkpoint, baseOffset: offset } = await this.pop({ maxMessages: 1 });
     await this.ask(Op.popNotes, {
       ...JOBS,
       kind: 'result',

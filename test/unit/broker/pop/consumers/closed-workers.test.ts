@@ -8,7 +8,7 @@ test.each([
   ['is released', false, 1],
   ['stays reserved if a renewal is in the log before the release', true, 0],
 ])("a closed connection's job %s", async (_title, isRenewed, count) => {
-  const broker = new PopBroker(1, undefined, undefined, { releaseOnCloseMs: RELEASE_MS });
+  const broker = new PopBroker(1, undefined, { releaseOnCloseMs: RELEASE_MS });
   broker.fill(1);
   const other = broker.session();
   const worker = broker.session();

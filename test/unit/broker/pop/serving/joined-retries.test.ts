@@ -57,8 +57,8 @@ class Worker extends PopBroker {
   }
 }
 
-function filled(queues: number, each: number, level?: number): Worker {
-  const broker = new Worker(queues, level);
+function filled(queues: number, each: number): Worker {
+  const broker = new Worker(queues);
   for (let queueId = 0; queueId < queues; queueId++) broker.fill(each, queueId);
   return broker;
 }
@@ -116,13 +116,6 @@ describe('due retries', () => {
     const jobs = await broker.take();
     expect(jobs.map(({ attempts }) => attempts)).toEqual([...Array(200).fill(1), ...Array(5).fill(0)]);
     expect(broker.replica.appliedIndex() - before).toBe(1);
-  });
-
-  test('come one at a time below feature level 14', async () => {
-    const broker = filled(1, 3, 13);
-    const popped = await broker.pop(broker.worker);
-    for (const offset of offsetsOf(popped)) broker.change(broker.worker, popped, offset, { invisibleMs: 0 });
-    expect([popped.hasReleases, popped.lacksProgress, (await broker.take()).length]).toEqual([undefined, undefined, 1]);
   });
 
   test('that lie far apart, and are due in any order, still fill their pops', async () => {

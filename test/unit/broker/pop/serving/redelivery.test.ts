@@ -129,11 +129,10 @@ describe('retries and new messages', () => {
   }
 
   test.each([
-    [1, 14, '+ r + r + r + r'],
-    [3, 14, '+++ rrr +++ rrr +++ rrr +++ rrr'],
-    [3, 13, '+++ r r r +++ r r r'],
-  ])('get equal shares with pops of %i, at feature level %i', async (maxMessages, level, expected) => {
-    const broker = new PopBroker(1, level);
+    [1, '+ r + r + r + r'],
+    [3, '+++ rrr +++ rrr +++ rrr +++ rrr'],
+  ])('get equal shares with pops of %i', async (maxMessages, expected) => {
+    const broker = new PopBroker();
     broker.fill(20);
     const all = await failAll(broker, 8, maxMessages);
     expect(all.map(({ attempts, count }) => (attempts === 0 ? '+' : 'r').repeat(count)).join(' ')).toBe(expected);

@@ -1,5 +1,8 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { expect } from 'vitest';
+import { expect, vi } from 'vitest';
+import { Leadership } from '../../../../../src/broker/context.ts';
+import { FeatureLevelRaiser } from '../../../../../src/broker/settings/feature-level-raiser.ts';
+import { FEATURE_LEVELS, LOWEST_SERVED_LEVEL } from '../../../../../src/broker/settings/state/feature-level.ts';
 import { type Command, encodeCommand } from '../../../../../src/broker/state/commands.ts';
 import { BrokerStateMachine } from '../../../../../src/broker/state/state-machine.ts';
 import type { DiskSpace } from '../../../../../src/io/disk.ts';
@@ -13,6 +16,17 @@ import { newTopic } from '../../../../tools/support/topic-requests.ts';
 
 export const SEGMENT = 64 * 1024;
 export const DAY = 24 * 3_600_000;
+
+/** Until the test ends, leaders raise no level and serve at level 13. So they leave a state as those of 0.7.0 did. */
+function serveLevel13(): void {
+  for (const method of ['check', 'afterApply'] as const)
+    vi.spyOn(FeatureLevelRaiser.prototype, method).mockReturnValue();
+
+  const { levelApplied } = Leadership.prototype;
+  vi.spyOn(Leadership.prototype, 'levelApplied').mockImplementation(function (this: Leadership, level) {
+    return levelApplied.call(this, level >= FEATURE_LEVELS.v13 ? LOWEST_SERVED_LEVEL : level);
+  });
+}
 
 /**
  * The leader of three replicas whose volumes have room for 20 segments and the reserve. Topics: jobs (id 1, two
@@ -43,12 +57,13 @@ export class SmallDisks {
       filesBegin: () => this.filesBegin ?? this.state.startPosition(),
       others: () => this.#reports ?? [this.#disk(1), this.#disk(2)],
     };
-    const held = holdsLevel ? { featureLevel: { announcedLevel: () => 0, autoRaise: false } } : {};
-    this.broker = new BrokerHarness({}, SEGMENT, {}, { diskWatermark, ...held });
+    if (holdsLevel) serveLevel13();
+    this.broker = new BrokerHarness({}, SEGMENT, {}, { diskWatermark });
     this.state = this.broker.machine;
 
     // A leader measures its disk at once, which needs the fields above.
     this.broker.replica.leadReady();
+    if (holdsLevel) this.run({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v13 });
     const admin = this.broker.session();
     for (const [topic, queues] of Object.entries({ jobs: 2, clicks: 1 }))
       this.broker.ask(admin, Op.topicPut, newTopic(this.broker, topic, { queues }));

@@ -39,7 +39,7 @@ test('a retention keeps far more batches than the state has units, over many tri
     jobs.expectSameElsewhere();
   }));
 
-test('a table that the last release has filled is joined after the upgrade, without a loss or a refusal', () =>
+test('a table that was filled at feature level 13 is joined after the upgrade, without a loss or a refusal', () =>
   withStateLimits({ maxRetainedUnits: 20 }, async () => {
     const jobs = new KeptJobs(365, 2 ** 30, true);
     await jobs.liveDays(1, 20);
