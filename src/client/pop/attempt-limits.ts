@@ -3,7 +3,7 @@
  * limit unless the program or the group has set one, and only deaths of workers have the default limit.
  */
 import type { GroupSettings } from '../../protocol/operations/group-controls.ts';
-import { MAX_POP_ATTEMPTS, type PopRequest } from '../../protocol/operations/pops.ts';
+import { type PopRequest } from '../../protocol/operations/pops.ts';
 
 export const DEFAULT_ATTEMPTS = 16;
 
@@ -21,12 +21,7 @@ export function attemptLimitOf(chosen: number | undefined, isOrdered: boolean, g
  * The limits of a pop. Brokers don't know the tags, so they get the highest, and the worker applies the others.
  * @param chosen the option `maxAttempts` of the worker and of each tag
  */
-export function popLimitsOf(
-  chosen: readonly (number | undefined)[],
-  isOrdered: boolean,
-): Pick<PopRequest, 'maxAttempts' | 'maxDeaths'> {
+export function popLimitsOf(chosen: readonly (number | undefined)[]): Pick<PopRequest, 'maxAttempts' | 'maxDeaths'> {
   const highest = Math.max(...chosen.map((each) => each ?? DEFAULT_ATTEMPTS));
-  if (!chosen.includes(undefined)) return { maxAttempts: highest };
-  // Brokers of 0.7.0 know only `maxAttempts`.
-  return { maxAttempts: isOrdered ? MAX_POP_ATTEMPTS : highest, maxDeaths: highest };
+  return { maxAttempts: highest, ...(chosen.includes(undefined) && { maxDeaths: highest }) };
 }

@@ -65,7 +65,7 @@ export class SendExpiry {
     if (logTimeMs === null)
       throw new LedgerError(
         'FEATURE_LEVEL',
-        'ttlMs and expiresAt need brokers that tell their time: upgrade the brokers to 0.7.0 or newer',
+        'ttlMs and expiresAt need brokers that tell their time: upgrade the brokers',
       );
     const sentMs = Math.ceil(logTimeMs - (nowMs - this.#calledMs));
     this.property[1] = String(Math.min(this.#expiresAtMs(sentMs), MAX_EXPIRES_AT_MS));

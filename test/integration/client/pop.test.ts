@@ -482,12 +482,13 @@ function changesOf(core: ClientCore): [number, boolean | undefined][] {
   const { askLeader } = core;
   core.askLeader = ((
     brokerName: string,
-    op: typeof Op.popChange,
-    request: Requests[typeof Op.popChange],
+    op: typeof Op.popChange | typeof Op.popRelease,
+    request: Requests[typeof Op.popChange] & Requests[typeof Op.popRelease],
     timeoutMs: number,
   ) => {
     if (op === Op.popChange)
       for (let at = 0; at < (request.count ?? 1); at++) changes.push([request.offset + at, request.begun]);
+    if (op === Op.popRelease) for (const { offset, as } of request.jobs) changes.push([offset, as === 'failed']);
     return askLeader.call(core, brokerName, op, request, timeoutMs);
   }) as typeof askLeader;
   return changes;
@@ -630,7 +631,7 @@ test('pause() gives back the messages that wait for a busy handler, and concurre
 });
 
 test.each([
-  { maxAttempts: 2, asked: [Op.popChange] },
+  { maxAttempts: 2, asked: [Op.popRelease] },
   { maxAttempts: 1, asked: [Op.popDeadLetter] },
 ])('only the last failure makes a dead letter with its reason (%o)', async ({ maxAttempts, asked }) => {
   let given = 0;

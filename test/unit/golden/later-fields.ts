@@ -120,7 +120,7 @@ export const LATER_FIELDS: ReadonlyMap<number, LaterFields> = new Map<number, La
           unprotected: ['client'],
           rocketmqPort: 7464,
         },
-        [Op.producerHeartbeat]: { ...RESPONSES[Op.producerHeartbeat], acceptsLists: true },
+        [Op.producerHeartbeat]: { ...RESPONSES[Op.producerHeartbeat], ...retired({ acceptsLists: true }) },
         [Op.deadLetterMarks]: {
           ...RESPONSES[Op.deadLetterMarks],
           reasons: [{ offset: 5, member: 'm', reason: 'Error: no' }],

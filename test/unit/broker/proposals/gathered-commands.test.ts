@@ -114,9 +114,9 @@ test('long lists of outcomes are refused with BUSY before the backlog has its ma
   }
 });
 
-test('the answer to a heartbeat says that lists of outcomes are accepted', () => {
+test('a list of outcomes is accepted after a heartbeat', () => {
   const broker = new TransactionBroker();
-  expect(broker.heartbeat(broker.session)).toEqual({ acceptsLists: true });
+  expect(broker.heartbeat(broker.session)).toEqual({});
   expect(broker.endAll([{ ...broker.half(), commit: true }])).toEqual([0]);
 });
 
