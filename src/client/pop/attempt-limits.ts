@@ -3,7 +3,7 @@
  * limit unless the program or the group has set one, and only deaths of workers have the default limit.
  */
 import type { GroupSettings } from '../../protocol/operations/group-controls.ts';
-import { type PopRequest } from '../../protocol/operations/pops.ts';
+import type { PopRequest } from '../../protocol/operations/pops.ts';
 
 export const DEFAULT_ATTEMPTS = 16;
 

@@ -137,7 +137,7 @@ test('a handler that never ends keeps close() for releaseTimeoutMs, and its mess
   expect(closed).toBe(false);
   await clock.run(200);
   expect(closed).toBe(true);
-  expect(requests.at(-1)).toMatchObject({ begun: false, invisibleMs: 0 });
+  expect(requests.at(-1)).toMatchObject({ jobs: [{ as: 'returned', invisibleMs: 0 }] });
   asked.length = 0;
   await clock.run(60_000);
   expect(asked).toEqual([]);

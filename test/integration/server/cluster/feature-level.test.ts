@@ -56,12 +56,18 @@ describe('feature level of a group', () => {
 
     await group.servers.get(2)?.stop();
     group.newestFeatureLevel = LOWEST_SERVED_LEVEL;
-    await group.start(2);
-    const end = await group.servers.get(2)?.ended;
-    expect(end?.message).toContain(
-      `feature level ${NEXT_LEVEL}, but this release supports only ${LOWEST_SERVED_LEVEL}`,
+    const end = await group.start(2).then(
+      () => group.servers.get(2)?.ended,
+      (error: Error) => error,
     );
-    expect(end?.message).toContain('start the newer release');
+    // The format of meta.json stops it first, unless this build has that format.
+    expect(end?.message).toMatch(
+      NEWEST_FEATURE_LEVEL < NEXT_LEVEL
+        ? `has format ${NEXT_LEVEL}, but this release reads format ${LOWEST_SERVED_LEVEL}`
+        : new RegExp(
+            `level ${NEXT_LEVEL}, but this release supports only ${LOWEST_SERVED_LEVEL}.*start the newer release`,
+          ),
+    );
   });
 });
 
