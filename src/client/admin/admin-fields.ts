@@ -13,6 +13,7 @@ import {
   whole,
   word,
 } from '../options/field.ts';
+import { isDateOrInstant } from '../options/point-in-time.ts';
 import { Shape } from '../options/shape.ts';
 import { TOPIC_NAME } from '../typed/typed-topic.ts';
 import type { ResetScope, ResetTarget } from './backlog.ts';
@@ -31,9 +32,9 @@ const place = new Shape<{ readonly timeMs?: number; readonly offset?: number }>(
   offset: whole(0, Number.MAX_SAFE_INTEGER),
 });
 const target: Field<ResetTarget> = {
-  allowed: '{ timeMs } with a Date or ms since 1970, or { offset }',
+  allowed: `{ timeMs } with ${startInstant.allowed}, or { offset }`,
   read(value, name) {
-    const { timeMs, offset } = place.read(value instanceof Date ? { timeMs: value } : value, name);
+    const { timeMs, offset } = place.read(isDateOrInstant(value) ? { timeMs: value } : value, name);
     if (timeMs === undefined && offset === undefined) return RESET_TARGET.read(undefined, name);
     return timeMs === undefined ? { offset: offset as number } : { timeMs };
   },

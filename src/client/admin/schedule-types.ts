@@ -1,4 +1,5 @@
 import type { MissedPolicy } from '../../protocol/operations/schedules.ts';
+import type { PointInTime } from '../options/point-in-time.ts';
 import type { BodyOf, TypedTopic } from '../typed/typed-topic.ts';
 import type { Message } from '../types.ts';
 import type { FailedGroup } from './every-group.ts';
@@ -40,10 +41,10 @@ export interface IntervalTimes {
 /** What all kinds of schedule have. */
 export interface ScheduleOptions {
   readonly message: ScheduledMessage;
-  /** No occurrence is before this time: a Date or ms since 1970. */
-  readonly startAt?: Date | number;
+  /** No occurrence is before this time: a Date, a Temporal.Instant or ms since 1970. */
+  readonly startAt?: PointInTime;
   /** No occurrence is after this time. */
-  readonly endAt?: Date | number;
+  readonly endAt?: PointInTime;
   /** What happens to occurrences that were due while the broker group could not store messages. Default: 'once'. */
   readonly missed?: MissedPolicy;
   /**

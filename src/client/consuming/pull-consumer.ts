@@ -8,6 +8,7 @@ import { ReceivedBatch, type ReceivedMessage } from '../message.ts';
 import type { MessageQueue } from '../message-queue.ts';
 import { QUEUE } from '../options/consumer-fields.ts';
 import { callable, either, flag, milliseconds, startInstant, textOrNone, whole } from '../options/field.ts';
+import type { PointInTime } from '../options/point-in-time.ts';
 import { Shape } from '../options/shape.ts';
 import { queuesOf } from '../producing/selector.ts';
 import { Recipient } from '../recipient.ts';
@@ -94,9 +95,9 @@ export class PullConsumer {
 
   /**
    * Returns the range of offsets in a queue.
-   * @param time to look up `timeOffset`: a Date or ms since 1970 (log time)
+   * @param time to look up `timeOffset`: a Date, a Temporal.Instant or ms since 1970 (log time)
    */
-  async range(queue: MessageQueue, time: number | Date = 0): Promise<QueueRange> {
+  async range(queue: MessageQueue, time: PointInTime = 0): Promise<QueueRange> {
     const { topic, queueId, brokerName } = QUEUE.read(queue, 'queue');
     const timeMs = startInstant.read(time, 'time');
     return (await this.#core.askLeader(brokerName, Op.queueRange, { topic, queueId, timeMs })).body;

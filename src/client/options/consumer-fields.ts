@@ -26,6 +26,7 @@ import {
   word,
 } from './field.ts';
 import { HANDLER } from './handler-field.ts';
+import { isDateOrInstant } from './point-in-time.ts';
 import { Shape } from './shape.ts';
 
 /** RocketMQ has the same limits for the threads of a consumer and for the messages in one call. */
@@ -44,10 +45,10 @@ export const QUEUE = new Shape<MessageQueue>(
 );
 
 const time = new Shape<{ readonly timeMs: number }>('times', { timeMs: startInstant }, { required: ['timeMs'] });
-/** Also accepts a Date instead of { timeMs }. */
+/** Also accepts a Date or an instant instead of { timeMs }. */
 const from: Field<{ readonly timeMs: number }> = {
-  allowed: '{ timeMs } with a Date or ms since 1970',
-  read: (value, name) => time.read(value instanceof Date ? { timeMs: value } : value, name),
+  allowed: `{ timeMs } with ${startInstant.allowed}`,
+  read: (value, name) => time.read(isDateOrInstant(value) ? { timeMs: value } : value, name),
 };
 export const FIRST_OR_LAST: Field = word<'first' | 'last'>(['first', 'last'], {
   CONSUME_FROM_FIRST_OFFSET: 'first',

@@ -2,6 +2,7 @@ import { MAX_DELAY_MS } from '../../base/delay-table.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { Property, resultProperties } from '../../protocol/properties.ts';
 import { type Field, flag, list, refused, word } from '../options/field.ts';
+import { epochMsOf } from '../options/point-in-time.ts';
 import { JOB_PROPERTIES, type JobMessage } from '../producing/dedup.ts';
 import type { AnyMessage, SendResult } from '../types.ts';
 import { ADDED_JOB, encodeAfter } from './after-list.ts';
@@ -50,7 +51,7 @@ export const hasResultOptions = (job: object): boolean =>
 
 /** A job looks at the results of its parts when it is due. With a longer delay, they could be gone by then. */
 function checkDelayAfterParts({ delayMs, deliverAt }: AnyMessage, nowMs: number): void {
-  if (!(Number(delayMs) > MAX_DELAY_MS || Number(deliverAt) > nowMs + MAX_DELAY_MS)) return;
+  if (!(Number(delayMs) > MAX_DELAY_MS || epochMsOf(deliverAt) > nowMs + MAX_DELAY_MS)) return;
   const cause = 'a job with after can be delayed for 40 days, because the results of its parts are not kept for ever';
   throw new LedgerError('BAD_DELAY', `${cause}: add it without a delay, and let its handler add the delayed job`);
 }

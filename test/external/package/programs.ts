@@ -51,6 +51,16 @@ await broker.stop();
 console.log(JSON.stringify({ offset: result.offset, text, server: typeof startServer }));
 `;
 
+/** Only type-checked. */
+export const INSTANTS = `
+import type { ConsumeFromWhere, PointInTime } from 'ledgermq';
+
+export const time: PointInTime = Temporal.Now.instant();
+export const start: ConsumeFromWhere = Temporal.Now.instant();
+// @ts-expect-error: it is no point in time
+export const plain: PointInTime = Temporal.Now.plainDateTimeISO();
+`;
+
 /** Jest runs it in a context of its own, whose Error, Promise and Array are not those of Node's modules. */
 export const JEST_TEST = `
 const { LedgerClient, LedgerError } = require('ledgermq');

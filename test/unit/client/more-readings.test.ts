@@ -59,7 +59,7 @@ describe('administration and pulls', () => {
     [
       'a query from a text',
       (client) => client.admin().queryMessages({ topic: 't', key: 'k', fromTimeMs: '1h' as never }),
-      'fromTimeMs must be a Date, or ms since 1970',
+      'fromTimeMs must be a Date, a Temporal.Instant or ms since 1970',
     ],
     ['a pull from an offset as text', (client) => client.pullConsumer().pull(QUEUE, '0' as never), 'field offset'],
     [
@@ -70,7 +70,7 @@ describe('administration and pulls', () => {
     [
       'a range at a text',
       (client) => client.pullConsumer().range(QUEUE, 'now' as never),
-      'time must be a Date, or ms since 1970',
+      'time must be a Date, a Temporal.Instant or ms since 1970',
     ],
     [
       'a commit of nothing',

@@ -50,13 +50,16 @@ describe('options of a consumer', () => {
   test.each([
     [
       { consumeFromWhere: 'latest' },
-      `consumeFromWhere must be 'first' or 'last', or { timeMs } with a Date or ms since 1970, not string "latest"`,
+      `consumeFromWhere must be 'first' or 'last', or { timeMs } with a Date, a Temporal.Instant or ms since 1970, not string "latest"`,
     ],
     [
       { consumeFromWhere: { timeMs: '1s' } },
-      'consumeFromWhere.timeMs must be a Date, or ms since 1970, not string "1s"',
+      'consumeFromWhere.timeMs must be a Date, a Temporal.Instant or ms since 1970, not string "1s"',
     ],
-    [{ consumeFromWhere: new Date('x') }, 'consumeFromWhere.timeMs must be a Date, or ms since 1970, not Date invalid'],
+    [
+      { consumeFromWhere: new Date('x') },
+      'consumeFromWhere.timeMs must be a Date, a Temporal.Instant or ms since 1970, not Date invalid',
+    ],
     [{ topics: 'orders' }, `topics must be a list of topics' names, not string "orders"`],
     [{ topics: [5] }, 'topics[0] must be a string, not number 5'],
     [{ group: undefined }, 'group must be a string, not undefined'],
@@ -187,7 +190,7 @@ describe('messages', () => {
   test.each([
     [
       { deliverAt: '2027-01-01' },
-      'deliverAt must be a Date or ms since 1970, at most 9007199254740991, not string "2027-01-01"',
+      'deliverAt must be a Date, a Temporal.Instant or ms since 1970, at most 9007199254740991, not string "2027-01-01"',
     ],
     [{ deliverAt: new Date('x') }, 'deliverAt must be '],
     [{ delayMs: '1s' }, 'delayMs must be a number of ms, at most 316224000000 (ten years), not string "1s"'],

@@ -1,6 +1,7 @@
 import type { Clock } from '../../../io/clock.ts';
 import { asLedgerError, type ErrorCode, LedgerError } from '../../../protocol/errors.ts';
 import { isTransient } from '../../client-core.ts';
+import { epochMsOf } from '../../options/point-in-time.ts';
 import type { AnyMessage, Message, SendResult } from '../../types.ts';
 
 /*
@@ -139,7 +140,7 @@ function weightOf(message: Message, before: Message): number {
   const { body, delayMs, deliverAt, delayTimeLevel } = message;
   const sharesBatch =
     delayMs === before.delayMs &&
-    deliverAt?.valueOf() === before.deliverAt?.valueOf() &&
+    Object.is(epochMsOf(deliverAt), epochMsOf(before.deliverAt)) &&
     delayTimeLevel === before.delayTimeLevel;
   // The producer has not checked the body yet.
   return (sharesBatch ? 1 : OWN_BATCH_WEIGHT) + Math.floor((body?.length ?? 0) / BYTES_PER_WEIGHT);
