@@ -1,7 +1,7 @@
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { parseDurationMs } from '../../../../src/base/units.ts';
 import type { Context } from '../../../../src/cli/context.ts';
 import { filterOption, parseFilter } from '../../../../src/cli/input/filters.ts';
@@ -45,6 +45,7 @@ describe('command line: values as people type them', () => {
     ['2026-12-03T14:05:06.789', local(12, 3, 14, 5, 6, 789)],
     ['2026-12-03T14:05:06.789Z', Date.UTC(2026, 11, 3, 14, 5, 6, 789)],
     ['2026-12-03 14:05 +01:00', Date.UTC(2026, 11, 3, 13, 5)],
+    ['2026-12-03t9:05:06.5z', Date.UTC(2026, 11, 3, 9, 5, 6, 500)],
     ['2026-12-03T14:05-0530', Date.UTC(2026, 11, 3, 19, 35)],
     ['2026-05-01T14:29:59.123+02:00 (Europe/Berlin)', Date.UTC(2026, 4, 1, 12, 29, 59, 123)],
     [showTime(NOW_MS), NOW_MS],
@@ -65,6 +66,8 @@ describe('command line: values as people type them', () => {
     ['202612031400', 'neither seconds'],
     ['2026-02-30', 'no such time'],
     ['2026-12-03 25:00', 'no such time'],
+    ['2026-12-31T23:59:60Z', 'no such time'],
+    ['0099-12-03', 'no such time'],
     ['2026-12-03T14:00+25:00', 'no such time'],
     ['2026-12-03T14:00+01:75', 'no such time'],
     ['3 Dec 2026 14:00 CET', 'not a time'],
@@ -76,6 +79,16 @@ describe('command line: values as people type them', () => {
   ])('the time %s is refused, with forms that work', (text, cause) => {
     expect(() => parseTime(text, NOW_MS)).toThrow(cause);
     expect(() => parseTime(text, NOW_MS)).toThrow('2026-12-03T14:00:00Z');
+  });
+
+  test.each([
+    ['JST-9', 9],
+    ['GMT+2', -2],
+    ['', 0],
+  ])('a time without a zone follows TZ=%s', (zone, hoursAhead) => {
+    vi.stubEnv('TZ', zone);
+    onTestFinished(() => void vi.unstubAllEnvs());
+    expect(parseTime('2026-12-03 14:00', NOW_MS)).toBe(Date.UTC(2026, 11, 3, 14 - hoursAhead));
   });
 
   test('the time that was understood is shown with its zone, and one to come is refused where messages are stored', () => {
