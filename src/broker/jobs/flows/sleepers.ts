@@ -1,5 +1,4 @@
 import { unlessAssertion } from '../../../base/assert.ts';
-import { take } from '../../../base/take.ts';
 import type { Task } from '../../../base/task.ts';
 import type { EarlierJob } from '../../../protocol/after-list.ts';
 import { Property } from '../../../protocol/properties.ts';
@@ -225,7 +224,7 @@ export class Sleepers {
 
   async #readAll(): Promise<void> {
     while (this.#unread.size > 0) {
-      const some = [...take(this.#unread, READ_TOGETHER)].sort((a, b) => offsetOf(a) - offsetOf(b));
+      const some = [...this.#unread.values().take(READ_TOGETHER)].sort((a, b) => offsetOf(a) - offsetOf(b));
       for (const ofQueue of Map.groupBy(some, ({ queue }) => queue).values()) await this.#read(ofQueue);
     }
     this.#isReading = false;
