@@ -8,13 +8,15 @@
  *     await using client = new LedgerClient({ endpoints: broker.endpoint });
  */
 import './base/node-version.ts';
+import { mkdtempDisposable } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { LedgerClient } from './client/ledger-client.ts';
 import { recordOf, text, whole } from './client/options/field.ts';
 import { Shape } from './client/options/shape.ts';
 import { resolveConfig } from './config.ts';
 import type { Io } from './io/io.ts';
 import { nodeIo } from './io/node/io.ts';
-import { makeTemporaryDirectory } from './io/node/temporary-directory.ts';
 import { sleep } from './io/waits.ts';
 import { createLogger } from './metrics/logger.ts';
 import type { Server } from './server/replica-server.ts';
@@ -73,7 +75,7 @@ export async function startTestBroker(given: TestBrokerOptions = {}): Promise<Te
   const system = nodeIo();
   const clock = new TestClock(system.clock);
   const io = { ...system, clock };
-  const directory = await makeTemporaryDirectory('ledgermq-test-');
+  const directory = await mkdtempDisposable(join(tmpdir(), 'ledgermq-test-'));
   let server: Server | null = null;
   let stopped: Promise<void> | null = null;
   const stop = (): Promise<void> => {

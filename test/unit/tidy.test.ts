@@ -36,6 +36,7 @@ const FLOORS = [
 const EDGES = [
   'src/io/node/',
   'src/cli/',
+  'src/testing.ts',
   'src/archive/thread/',
   'src/gateway/admin-http.ts',
   'src/dashboard/http/bundle.ts',

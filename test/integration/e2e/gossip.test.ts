@@ -1,8 +1,10 @@
+import { mkdtempDisposable } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { afterEach, describe, expect, test } from 'vitest';
 import { freeBasePort, PORT_STRIDE } from '../../../src/cli/local/local-ports.ts';
 import { resolveConfig } from '../../../src/config.ts';
 import { nodeIo } from '../../../src/io/node/io.ts';
-import { makeTemporaryDirectory } from '../../../src/io/node/temporary-directory.ts';
 import { Server } from '../../../src/server.ts';
 import { until } from './test-cluster.ts';
 
@@ -51,7 +53,7 @@ async function nine(): Promise<Place[]> {
   const places: Place[] = [];
   for (const brokerName of GROUPS) {
     for (const replicaId of [1, 2, 3]) {
-      const directory = await makeTemporaryDirectory('ledgermq-gossip-');
+      const directory = await mkdtempDisposable(join(tmpdir(), 'ledgermq-gossip-'));
       directories.push(directory);
       places.push({ brokerName, replicaId, dataDir: directory.path });
     }
@@ -96,7 +98,7 @@ describe('gossip of real brokers', () => {
   });
 
   test('a group of one without seeds answers its own routes', async () => {
-    const directory = await makeTemporaryDirectory('ledgermq-gossip-');
+    const directory = await mkdtempDisposable(join(tmpdir(), 'ledgermq-gossip-'));
     directories.push(directory);
     const port = await freeBasePort(HOST, 1);
     const server = new Server(

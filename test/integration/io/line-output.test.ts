@@ -1,17 +1,18 @@
 import { spawn } from 'node:child_process';
 import { closeSync, constants, openSync, readFileSync, readSync, writeFileSync } from 'node:fs';
+import { mkdtempDisposable } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { NodeLineOutput } from '../../../src/io/node/line-output.ts';
-import { makeTemporaryDirectory } from '../../../src/io/node/temporary-directory.ts';
 
 async function until(condition: () => boolean): Promise<void> {
   while (!condition()) await sleep(1);
 }
 
 async function directory(): Promise<string> {
-  const { path, remove } = await makeTemporaryDirectory('line-output-');
+  const { path, remove } = await mkdtempDisposable(join(tmpdir(), 'line-output-'));
   onTestFinished(remove);
   return path;
 }
