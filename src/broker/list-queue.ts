@@ -23,8 +23,7 @@ export class ListQueue implements Lifecycle {
   }
 
   add(session: Session, answer: () => void): void {
-    const answers = this.#waiting.get(session) ?? [];
-    this.#waiting.set(session, answers);
+    const answers = this.#waiting.getOrInsert(session, []);
     if (answers.push(answer) === 1) this.#continue(session);
   }
 

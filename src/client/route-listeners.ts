@@ -13,8 +13,8 @@ export class RouteListeners {
 
   /** @returns a function that removes the listener */
   addForTopic(topic: string, listener: Listener): () => void {
-    const listeners = this.#ofTopic.get(topic) ?? new Set<Listener>();
-    this.#ofTopic.set(topic, listeners.add(listener));
+    const listeners = this.#ofTopic.getOrInsertComputed(topic, () => new Set());
+    listeners.add(listener);
     return () => {
       const wasLast = listeners.delete(listener) && listeners.size === 0;
       if (wasLast) this.#ofTopic.delete(topic);

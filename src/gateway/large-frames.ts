@@ -33,9 +33,7 @@ export class LargeResponses {
   }
 
   wait(session: object, begin: () => void): void {
-    const begins = this.#waiting.get(session);
-    if (begins === undefined) this.#waiting.set(session, [begin]);
-    else begins.push(begin);
+    this.#waiting.getOrInsert(session, []).push(begin);
   }
 
   /** Drops the waiting responses of the session. */

@@ -73,7 +73,7 @@ export class MetricsRegistry {
   /** Registers a source of a counter or gauge. Several sources of one metric must report different series. */
   source(name: MetricName, read: Source<EmitValue>): void {
     assert(metricOf(name).type !== 'histogram', 'a histogram has a histogram source');
-    this.#sources.set(name, [...(this.#sources.get(name) ?? []), read]);
+    this.#sources.getOrInsert(name, []).push(read);
   }
 
   /** Registers the source of a counter or gauge without labels. */
@@ -84,7 +84,7 @@ export class MetricsRegistry {
 
   histogram(name: MetricName, read: Source<EmitHistogram>): void {
     assert(metricOf(name).type === 'histogram', 'only a histogram has buckets');
-    this.#histogramSources.set(name, [...(this.#histogramSources.get(name) ?? []), read]);
+    this.#histogramSources.getOrInsert(name, []).push(read);
   }
 
   /** Defined metrics that have no source. */

@@ -165,11 +165,15 @@ class Survey {
     fromMs: number,
     lastIndex: number,
   ): Incarnation {
-    let known = this.found.get(topicId);
-    if (known === undefined) {
-      known = { topicId, incarnation, fromMs, deletedMs: null, lastIndex, shift, spans: [] };
-      this.found.set(topicId, known);
-    }
+    const known = this.found.getOrInsert(topicId, {
+      topicId,
+      incarnation,
+      fromMs,
+      deletedMs: null,
+      lastIndex,
+      shift,
+      spans: [],
+    });
     known.incarnation = incarnation;
     known.lastIndex = lastIndex;
     known.shift = shift;

@@ -43,8 +43,7 @@ export class Fingerprints {
 
   /** @param variant further content of the row that is compared besides its bytes */
   set(key: string, bytes: Uint8Array, variant: number): void {
-    const id = this.#ids.get(key) ?? idOf(key);
-    this.#ids.set(key, id);
+    const id = this.#ids.getOrInsertComputed(key, () => idOf(key));
 
     const hash = mix(crc32(bytes) ^ variant);
     const bucket = this.#buckets[bucketOf(id)] as Map<number, { readonly key: string; hash: number }>;

@@ -176,11 +176,7 @@ export class RecordTable {
     if (record.deleted) this.#deleted.set(key, applied);
     else this.#deleted.delete(key);
 
-    let rows = this.topics.get(brokerName);
-    if (rows === undefined) {
-      rows = new Map();
-      this.topics.set(brokerName, rows);
-    }
+    const rows = this.topics.getOrInsertComputed(brokerName, () => new Map());
     if (!isKnown) this.#topicRows++;
     rows.set(record.name, { applied, bytes });
     return 'taken';

@@ -39,9 +39,7 @@ export class Revocation implements Lifecycle {
   opened(session: Session): void {
     if (session.identity === null) return;
     const { user } = session.identity;
-    const sessions = this.#byUser.get(user);
-    if (sessions === undefined) this.#byUser.set(user, new Set([session]));
-    else sessions.add(session);
+    this.#byUser.getOrInsertComputed(user, () => new Set()).add(session);
   }
 
   closed(session: Session): void {
@@ -65,7 +63,7 @@ export class Revocation implements Lifecycle {
       if (session.identity === null || !isStillValid(session.identity, user)) {
         this.#due.set(session, `${who} ${reasonOf(session, user)}`);
         session.mute();
-      } else if (!this.#due.has(session)) this.#due.set(session, null);
+      } else this.#due.getOrInsert(session, null);
     }
     if (this.#isWorking) return;
     this.#isWorking = true;

@@ -93,13 +93,12 @@ export class ControlChanges implements Lifecycle {
 
   #arm(group: string, leastMs = 1): void {
     const { deadlines, replica, state } = this.#context;
-    const deadline = this.#paused.get(group) ?? {
+    const deadline = this.#paused.getOrInsertComputed(group, () => ({
       dueMs: 0,
       slot: -1,
       awaitsLogTime: true,
       due: () => this.#endPause(group),
-    };
-    this.#paused.set(group, deadline);
+    }));
     const untilMs = state.controls.of(group)?.pause?.untilMs ?? UNTIL_RESUMED;
     if (untilMs === UNTIL_RESUMED) deadlines.remove(deadline);
     else deadlines.set(deadline, Math.max(leastMs, Math.min(untilMs - replica.logTimeMs(), LONGEST_WAIT_MS)));

@@ -53,9 +53,8 @@ export class FilterWatch {
     }
     if (known !== undefined) this.#forget(group, topic);
     if (group === '' || (tagHashes.length === 0 && sql === undefined) || this.#size === MAX_DIAGNOSED) return;
-    const topics = this.#watched.get(group) ?? new Map<string, Watched>();
+    const topics = this.#watched.getOrInsertComputed(group, () => new Map());
     topics.set(topic, { tagHashes, sql, tags: [], usedMs: this.#clock.monotonicMs(), skipped: 0, hasMatched: false });
-    this.#watched.set(group, topics);
     this.#size++;
   }
 

@@ -53,8 +53,7 @@ export class GroupRevocations {
    */
   *follow(group: GroupState, budget: Budget): Task {
     const { deadlines, limits } = this.#context;
-    const known = this.#byGroup.get(group.name) ?? new Map<number, Revocation>();
-    this.#byGroup.set(group.name, known);
+    const known = this.#byGroup.getOrInsertComputed(group.name, () => new Map());
     for (const queue of group.owned.values()) {
       const key = queueKey(queue.topicId, queue.queueId);
       const old = known.get(key);

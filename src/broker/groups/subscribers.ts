@@ -9,9 +9,7 @@ export function* subscribersOf(members: readonly MemberState[], budget: Budget):
   const byTopic = new Map<string, string[]>();
   for (const { name, topics } of members) {
     for (const topic of topics) {
-      const names = byTopic.get(topic);
-      if (names === undefined) byTopic.set(topic, [name]);
-      else names.push(name);
+      byTopic.getOrInsert(topic, []).push(name);
     }
     if (budget.shouldYield(topics.length)) yield;
   }

@@ -30,8 +30,13 @@ export class Imports implements StateTable, CommandHandler<typeof IMPORT_COMMAND
 
     const key = keyOf(topicId, digest);
     if (command.replaces) this.#rows.delete(key);
-    const row = this.#rows.get(key) ?? [topicId, digest, command.startedMs, command.layout, command.isFinished];
-    this.#rows.set(key, row);
+    const row = this.#rows.getOrInsertComputed(key, () => [
+      topicId,
+      digest,
+      command.startedMs,
+      command.layout,
+      command.isFinished,
+    ]);
     if (this.#rows.size > StateLimits.maxImports) this.#rows.delete(this.#rows.keys().next().value as string);
 
     const [, , startedMs, layout, isFinished] = row;

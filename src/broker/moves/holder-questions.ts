@@ -105,7 +105,7 @@ export class HolderQuestions {
     this.#open.delete(`${index} ${serial}`);
 
     if (answer === undefined) {
-      this.#silent.set(topic, (this.#silent.get(topic) ?? new Set<string>()).add(peer));
+      this.#silent.getOrInsertComputed(topic, () => new Set()).add(peer);
       throw silenceOf(peer, topic);
     }
     this.#silent.get(topic)?.delete(peer);

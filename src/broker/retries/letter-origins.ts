@@ -52,8 +52,11 @@ export class LetterOrigins {
     const queue = this.#queueOf(topic);
     if (queue === undefined) return [];
 
-    const seen = this.#seen.get(queue) ?? { end: 0, lastOffsets: new Map(), reading: Promise.resolve() };
-    this.#seen.set(queue, seen);
+    const seen = this.#seen.getOrInsertComputed(queue, () => ({
+      end: 0,
+      lastOffsets: new Map(),
+      reading: Promise.resolve(),
+    }));
     const readOn = (): Promise<void> => this.#readOn(queue, seen, queue.nextOffset);
     seen.reading = seen.reading.then(readOn, readOn);
     await seen.reading;

@@ -66,12 +66,8 @@ export class ProducerSessions {
     this.#owned.set(owner, (this.#owned.get(owner) ?? 0) + 1);
     const member = { group, session, owner, heardMs, waitForOutcome };
     this.#members.add(member);
-    const ofGroup = this.#byGroup.get(group);
-    if (ofGroup === undefined) this.#byGroup.set(group, new Set([member]));
-    else ofGroup.add(member);
-    const ofSession = this.#bySession.get(session);
-    if (ofSession === undefined) this.#bySession.set(session, new Map([[group, member]]));
-    else ofSession.set(group, member);
+    this.#byGroup.getOrInsertComputed(group, () => new Set()).add(member);
+    this.#bySession.getOrInsertComputed(session, () => new Map()).set(group, member);
     return true;
   }
 

@@ -117,8 +117,7 @@ export class Round {
     if (this.messages > 0 && (this.#sizeBytes + sizeBytes > ROUND_BYTES || this.#batches === MAX_SEND_PARTS))
       return false;
     const queue = this.#choice.of(given, this.number + this.messages);
-    const all = this.#series.get(queue) ?? [];
-    this.#series.set(queue, all);
+    const all = this.#series.getOrInsert(queue, []);
     const last = all.at(-1);
     if (last !== undefined && continues(last, message)) last.messages.push(message);
     else {

@@ -283,9 +283,7 @@ export class TailReplay {
   }
 
   #of(topic: string): TopicReplay {
-    const outcome = this.#topics.get(topic) ?? { counts: {} };
-    this.#topics.set(topic, outcome);
-    return outcome;
+    return this.#topics.getOrInsert(topic, { counts: {} });
   }
 }
 

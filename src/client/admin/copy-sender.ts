@@ -126,8 +126,7 @@ export class CopySender {
 
   async #inSequence<T>(queue: MessageQueue, send: (sequence: Sequence) => Promise<T>): Promise<T> {
     const name = queueNameOf(queue);
-    const sequence = this.#sequences.get(name) ?? newSequence(0, MAX_SEND_PARTS);
-    this.#sequences.set(name, sequence);
+    const sequence = this.#sequences.getOrInsertComputed(name, () => newSequence(0, MAX_SEND_PARTS));
     try {
       return await send(sequence);
     } catch (error) {

@@ -74,9 +74,7 @@ export class FileOffsetStore implements OffsetStore {
     if (known !== undefined) return known;
     const read = new Map((await this.#read(`${directory}/${FILE}`)).map((offset) => [keyOf(offset), offset]));
     // A concurrent call may have read the file meanwhile: all must share one map.
-    const offsets = this.#known.get(directory) ?? read;
-    this.#known.set(directory, offsets);
-    return offsets;
+    return this.#known.getOrInsert(directory, read);
   }
 
   async #read(path: string): Promise<readonly StoredOffset[]> {

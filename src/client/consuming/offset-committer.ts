@@ -115,8 +115,7 @@ export class OffsetCommitter implements OffsetKeeper {
       const offset = queue.doneOffset;
       // The release of a queue included its final offset.
       if (offset < 0 || offset === queue.committedOffset || queue.state === 'lost' || queue.released) continue;
-      const round = rounds.get(queue.epoch) ?? { brokerName, epoch: queue.epoch, queues: [], offsets: [] };
-      rounds.set(queue.epoch, round);
+      const round = rounds.getOrInsert(queue.epoch, { brokerName, epoch: queue.epoch, queues: [], offsets: [] });
       round.queues.push(queue);
       round.offsets.push(offset);
       if (round.queues.length < MAX_OFFSETS_PER_COMMIT) continue;

@@ -109,8 +109,7 @@ export class ProducerTopic {
   }
 
   #queue(queue: MessageQueue): SendQueue {
-    const queues = this.#queues.get(queue.brokerName) ?? [];
-    this.#queues.set(queue.brokerName, queues);
+    const queues = this.#queues.getOrInsert(queue.brokerName, []);
     const found = queues[queue.queueId] ?? this.#owner.newQueue(queue);
     queues[queue.queueId] = found;
     return found;

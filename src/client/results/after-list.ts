@@ -47,8 +47,7 @@ export function encodeAfter(
     const named = [topic, resultGroup, brokerName, msgId.slice(0, HIGH_DIGITS).toUpperCase()] as const;
     const fields: Run = resultGroup === group && hasOwnKey(job) ? [...named, queueId] : named;
     const key = `${fields.join(' ')} ${queueId}`;
-    const run = open.get(key) ?? { number: runs.push(fields) - 1, low: 0 };
-    open.set(key, run);
+    const run = open.getOrInsertComputed(key, () => ({ number: runs.push(fields) - 1, low: 0 }));
     runOfJob.push(run.number);
     distances.push(low - run.low);
     run.low = low;

@@ -28,7 +28,7 @@ export function segmentFilesIn(names: readonly string[]): Map<number, string> {
   for (const name of names) {
     const rawName = name.endsWith(COMPRESSED) ? name.slice(0, -COMPRESSED.length) : name;
     const base = segmentBase(rawName);
-    if (base !== null && !files.has(base)) files.set(base, name);
+    if (base !== null) files.getOrInsert(base, name);
   }
   return files;
 }

@@ -294,8 +294,7 @@ export class MembershipChanges {
         continue;
       }
 
-      const since = this.#strangeSince.get(id) ?? nowMs;
-      this.#strangeSince.set(id, since);
+      const since = this.#strangeSince.getOrInsert(id, nowMs);
       if (nowMs - since >= REPLACE_AFTER_MS) return removing(now, id, true);
     }
     return null;

@@ -73,8 +73,7 @@ export class GossipSilence {
       return false;
     }
     const nowMs = this.#clock.monotonicMs();
-    const found = this.#silent.get(key) ?? { sinceMs: nowMs, said: false };
-    this.#silent.set(key, found);
+    const found = this.#silent.getOrInsert(key, { sinceMs: nowMs, said: false });
     if (nowMs - found.sinceMs < SILENT_MS) return false;
     if (!found.said) this.#ports.event(name, fields);
     found.said = true;

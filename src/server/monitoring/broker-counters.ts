@@ -184,8 +184,7 @@ export class BrokerCounters implements BrokerMetrics {
   }
 
   deadLetters(group: string, topic: string, messages: number): void {
-    const topics = this.deadLettersOf.get(group) ?? new Map<string, number>();
-    this.deadLettersOf.set(group, topics);
+    const topics = this.deadLettersOf.getOrInsertComputed(group, () => new Map());
     topics.set(topic, (topics.get(topic) ?? 0) + messages);
   }
 

@@ -41,9 +41,8 @@ export class RecentPace {
     }
     if (jobs === undefined) return;
     for (const figure of Object.keys(JOB_FIGURES) as JobFigure[]) {
-      const increases = this.#jobs.get(figure) ?? new Increases();
+      const increases = this.#jobs.getOrInsertComputed(figure, () => new Increases());
       increases.note(step, JOB_FIGURES[figure](jobs));
-      this.#jobs.set(figure, increases);
     }
   }
 

@@ -140,8 +140,7 @@ export class ServerMetrics {
    */
   async #ask(kind: 'space' | 'lags' | 'rocketmq', waitMs: number, question: () => Promise<void>): Promise<void> {
     const { clock } = this.#io;
-    const asked = this.#asked.get(kind) ?? question().finally(() => this.#asked.delete(kind));
-    this.#asked.set(kind, asked);
+    const asked = this.#asked.getOrInsertComputed(kind, () => question().finally(() => this.#asked.delete(kind)));
     await within(clock, waitMs, asked);
   }
 }

@@ -73,9 +73,8 @@ async function tailIn(history: History, point: LogPoint): Promise<LostTail | nul
       if (isTimer(unit) && referenceOf(unit, group) !== null) continue;
       const topic = replay.state.topics.withId(isTimer(unit) ? batchOf(unit, group).topicId : unit.topicId);
       if (topic === undefined || !isOfUsers(topic)) continue;
-      const count = counts.get(topic.name) ?? { topic: topic.name, messages: 0, delayed: 0 };
+      const count = counts.getOrInsert(topic.name, { topic: topic.name, messages: 0, delayed: 0 });
       count[isTimer(unit) ? 'delayed' : 'messages'] += unit.count;
-      counts.set(topic.name, count);
     }
   }
   const topics = [...counts.values()].sort((a, b) => (a.topic < b.topic ? -1 : 1));

@@ -93,7 +93,7 @@ export class AttemptTable {
     const known = this.find(group, topic);
     if (known !== undefined) return known;
     const attempts = new Attempts();
-    this.#byGroup.set(group, (this.#byGroup.get(group) ?? new WeakMap<TopicState, Attempts>()).set(topic, attempts));
+    this.#byGroup.getOrInsertComputed(group, () => new WeakMap()).set(topic, attempts);
     return attempts;
   }
 }

@@ -52,8 +52,7 @@ export class Locator {
 
   /** @returns null if retention has deleted the message @throws as MessageReferences.of() */
   async locate(queue: QueueState, offset: number): Promise<Located | null> {
-    const references = this.#byQueue.get(queue) ?? new MessageReferences(queue, this.#reader);
-    this.#byQueue.set(queue, references);
+    const references = this.#byQueue.getOrInsertComputed(queue, () => new MessageReferences(queue, this.#reader));
     const reference = await references.of(offset);
     return reference && { reference, timeMs: references.logTimeOf(offset) };
   }

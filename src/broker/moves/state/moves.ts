@@ -276,7 +276,5 @@ function orderingKeyOf(batch: Uint8Array): string | null {
 }
 
 function rowsOf<T>(table: Map<number, Map<string, T>>, topicId: number): Map<string, T> {
-  const rows = table.get(topicId) ?? new Map<string, T>();
-  table.set(topicId, rows);
-  return rows;
+  return table.getOrInsertComputed(topicId, () => new Map());
 }

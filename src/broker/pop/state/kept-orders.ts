@@ -79,8 +79,8 @@ export class KeptOrders implements StateTable, CommandHandler<typeof ORDER_COMMA
   }
 
   #set(group: string, topicId: number, order: GroupOrder): void {
-    const orders = this.#byGroup.get(group) ?? new Map<number, GroupOrder>();
+    const orders = this.#byGroup.getOrInsertComputed(group, () => new Map());
     if (!orders.has(topicId)) this.#size++;
-    this.#byGroup.set(group, orders.set(topicId, order));
+    orders.set(topicId, order);
   }
 }

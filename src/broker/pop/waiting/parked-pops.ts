@@ -118,7 +118,7 @@ export class ParkedPops {
     if (lot === undefined) {
       lot = { topicId, group, pops: new Map() };
       this.#byTopic.set(topicId, ofTopic.set(group, lot));
-      this.#ofGroup.set(group, (this.#ofGroup.get(group) ?? new Set<ParkingLot>()).add(lot));
+      this.#ofGroup.getOrInsertComputed(group, () => new Set()).add(lot);
     }
     return lot;
   }

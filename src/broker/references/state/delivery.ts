@@ -150,8 +150,7 @@ export function encodeDelivery(command: Uint8Array, references: readonly Deliver
   const reasons = references.map(({ why }) => {
     if (why === undefined) return undefined;
     const name = `${why.member.length} ${why.member}${why.reason}`;
-    const reason = stored.get(name) ?? { at: end, bytes: encodeReason(why) };
-    stored.set(name, reason);
+    const reason = stored.getOrInsertComputed(name, () => ({ at: end, bytes: encodeReason(why) }));
     end = Math.max(end, reason.at + reason.bytes.length);
     return reason;
   });

@@ -37,8 +37,7 @@ export class Quota {
    */
   add(logTimeMs: number, bytes: number, units: number, needsCopy: boolean): void {
     const bucket = Math.floor(logTimeMs / BUCKET_MS);
-    const found = this.#buckets.get(bucket) ?? { bytes: 0, units: 0, copyBytes: 0 };
-    this.#buckets.set(bucket, found);
+    const found = this.#buckets.getOrInsert(bucket, { bytes: 0, units: 0, copyBytes: 0 });
 
     found.bytes += bytes;
     found.units += units;

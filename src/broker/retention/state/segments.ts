@@ -269,11 +269,7 @@ export class Segments {
       const offsets = offsetsOf(start);
       for (let i = 0; i < offsets.length; i += 2) {
         const key = offsets[i] as number;
-        let ofTopic = found.get(topicIdOf(key));
-        if (ofTopic === undefined) {
-          ofTopic = [];
-          found.set(topicIdOf(key), ofTopic);
-        }
+        const ofTopic = found.getOrInsert(topicIdOf(key), []);
         ofTopic[queueIdOf(key)] = offsets[i + 1] as number;
         if (budget.shouldYield(1)) yield;
       }

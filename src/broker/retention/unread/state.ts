@@ -87,7 +87,7 @@ export class TopicReaders implements StateTable, CommandHandler<typeof READER_CO
 
     const hasOldMessages = topic.queues.some(({ retained }) => retained !== null);
     if (!hasOldMessages || this.hasHadTime(topicId, logTimeMs)) this.#mark(topicId);
-    else if (!this.#catchingUp.has(topicId)) this.#catchingUp.set(topicId, logTimeMs);
+    else this.#catchingUp.getOrInsert(topicId, logTimeMs);
     return resultOf(null);
   }
 

@@ -268,8 +268,7 @@ export class Clients {
       const { cluster, settings } = client;
       if (cluster === null || !client.isConnected || !isFifo(settings) || groupOf(settings) === '') continue;
       const key = `${client.owner} ${groupOf(settings)}`;
-      const answer = asked.get(key) ?? cluster.groupSettings(groupOf(settings)).catch(() => null);
-      asked.set(key, answer);
+      const answer = asked.getOrInsertComputed(key, () => cluster.groupSettings(groupOf(settings)).catch(() => null));
       void answer.then((group) => client.follow(group));
     }
   }

@@ -32,9 +32,7 @@ export class Locking {
     if (reply === null) return { body: JSON.stringify({ lockOKMQSet: [] }) };
 
     const { index, errors } = reply.body;
-    const indexes = this.#answered.get(connection) ?? new Map<string, number>();
-    indexes.set(brokerName, index);
-    this.#answered.set(connection, indexes);
+    this.#answered.getOrInsertComputed(connection, () => new Map()).set(brokerName, index);
 
     const locked = locks.queues.filter((_, at) => errors[at] === 0);
     const lockOKMQSet = locked.map((queue) => ({ brokerName, ...queue }));

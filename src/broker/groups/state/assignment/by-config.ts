@@ -11,7 +11,7 @@ export const byConfig: Strategy = (members) => {
   members.forEach((member, at) => {
     for (const [topic, brokerName, queueId] of member.queues) {
       const byQueue = within(within(wanted, topic), brokerName);
-      if (!byQueue.has(queueId)) byQueue.set(queueId, at);
+      byQueue.getOrInsert(queueId, at);
     }
   });
   return (topic, queues, budget) => {
@@ -24,10 +24,5 @@ export const byConfig: Strategy = (members) => {
 };
 
 function within<K, V>(maps: Map<string, Map<K, V>>, name: string): Map<K, V> {
-  let map = maps.get(name);
-  if (map === undefined) {
-    map = new Map();
-    maps.set(name, map);
-  }
-  return map;
+  return maps.getOrInsertComputed(name, () => new Map());
 }

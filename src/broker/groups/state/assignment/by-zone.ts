@@ -10,9 +10,7 @@ function byZone(queues: readonly AssignableQueue[], { brokerZones }: AssignmentP
   const zones = new Map<string, number[]>();
   queues.forEach(({ brokerName }, at) => {
     const zone = zoneOf.get(brokerName) ?? '';
-    const places = zones.get(zone);
-    if (places === undefined) zones.set(zone, [at]);
-    else places.push(at);
+    zones.getOrInsert(zone, []).push(at);
   });
   return zones;
 }

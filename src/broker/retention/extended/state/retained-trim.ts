@@ -93,8 +93,7 @@ export function* retainedAfter(
     const left = { key, queue, retention, retained, units, keptFrom, from: Math.min(keptFrom, Math.max(lost, young)) };
     freeUnits -= units.length - keptFrom;
     all.push(left);
-    if (retention !== undefined && byRetention.get(retention)?.push(left) === undefined)
-      byRetention.set(retention, [left]);
+    if (retention !== undefined) byRetention.getOrInsert(retention, []).push(left);
     if (budget.shouldYield()) yield;
   }
   for (const [{ name, maxBytes }, lefts] of byRetention) {
