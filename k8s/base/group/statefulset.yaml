@@ -136,12 +136,11 @@ spec:
             # Compiled code, for a faster start.
             - { name: tmp, mountPath: /tmp }
             # No subPath: files below one are not updated when the password changes.
-            - { name: admin-if-from-0-7-0-see-changelog, mountPath: /run/secrets/ledgermq-admin, readOnly: true }
+            - { name: admin-login, mountPath: /run/secrets/ledgermq-admin, readOnly: true }
       volumes:
         - { name: tmp, emptyDir: { sizeLimit: 64Mi } }
-        # If the secret is missing, the pod's event has no other text of ours than this volume's name.
         # The mode 0440 is for the group of the broker's user (fsGroup).
-        - { name: admin-if-from-0-7-0-see-changelog, secret: { secretName: ledgermq-admin, defaultMode: 288 } }
+        - { name: admin-login, secret: { secretName: ledgermq-admin, defaultMode: 288 } }
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:

@@ -33,10 +33,10 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: tmp, mountPath: /tmp }
-            - { name: admin-if-from-0-7-0-see-changelog, mountPath: /run/secrets/ledgermq-admin, readOnly: true }
+            - { name: admin-login, mountPath: /run/secrets/ledgermq-admin, readOnly: true }
             - { name: archive, mountPath: /run/secrets/ledgermq-archive, readOnly: true }
       volumes:
         - { name: data, persistentVolumeClaim: { claimName: data-ledgermq } }
         - { name: tmp, emptyDir: { sizeLimit: 64Mi } }
-        - { name: admin-if-from-0-7-0-see-changelog, secret: { secretName: ledgermq-admin, defaultMode: 288 } }
+        - { name: admin-login, secret: { secretName: ledgermq-admin, defaultMode: 288 } }
         - { name: archive, secret: { secretName: ledgermq-archive, defaultMode: 288 } }

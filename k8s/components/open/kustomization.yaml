@@ -20,4 +20,4 @@ patches:
             containers:
               - { name: broker, volumeMounts: [{ mountPath: /run/secrets/ledgermq-admin, $patch: delete }] }
             volumes:
-              - { name: admin-if-from-0-7-0-see-changelog, $patch: delete }
+              - { name: admin-login, $patch: delete }
