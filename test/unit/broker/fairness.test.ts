@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
+import { FairSlots } from '../../../src/broker/fair-slots.ts';
 import { PendingSends, SendGather } from '../../../src/broker/produce/pending-sends.ts';
-import { ColdSlots } from '../../../src/broker/pull/cold-slots.ts';
+import { LedgerError } from '../../../src/protocol/errors.ts';
 import { BrokerHarness, makeBatch } from '../../tools/support/fake-broker.ts';
 import { FakeSession } from '../../tools/support/fake-session.ts';
 
@@ -37,12 +38,12 @@ test('a client that fills the parked pulls leaves capacity for others', () => {
 });
 
 test('clients alternate at reading old messages, and one cannot fill the queue', async () => {
-  const slots = new ColdSlots(1, 20);
+  const slots = new FairSlots(1, 20, (waiting, own) => new LedgerError('TOO_MANY', `${own} of ${waiting}`));
   const [busy, other] = [{}, {}];
   const served: string[] = [];
   await slots.enter(busy);
   for (let count = 0; count < 18; count++) void slots.enter(busy).then(() => served.push('busy'));
-  await expect(slots.enter(busy)).rejects.toThrow('18 pulls are waiting for the disk, 18 of them from this client');
+  await expect(slots.enter(busy)).rejects.toThrow('18 of 18');
   for (let count = 0; count < 2; count++) void slots.enter(other).then(() => served.push('other'));
   for (let count = 0; count < 5; count++) {
     slots.leave();

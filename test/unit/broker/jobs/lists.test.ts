@@ -70,6 +70,13 @@ test('delayed jobs of levels and of the wheel are merged by their due times', as
   expect(await lists.pages('delayed', { limit: 2 })).toEqual([[3, 2], [1, 4], [5]]);
 });
 
+test('more lists than may be read at a time wait for their turn', async () => {
+  const lists = new Lists();
+  lists.delay(0, { delayMs: DAY });
+  const pages = await Promise.all(numbers(100).map(() => lists.pages('delayed')));
+  expect(pages).toEqual(numbers(100).map(() => [[0]]));
+});
+
 test('more timers with one due time than a pass reads are each listed once', async () => {
   const lists = new Lists();
   const deliverAt = lists.state.logTimeMs + DAY;

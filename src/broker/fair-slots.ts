@@ -1,26 +1,31 @@
-import { hasFairCapacity } from '../../base/fair-share.ts';
-import { LedgerError } from '../../protocol/errors.ts';
+import { hasFairCapacity } from '../base/fair-share.ts';
+import type { LedgerError } from '../protocol/errors.ts';
+
+/** @param own those of the waiting requests that are from the refused client */
+type Refusal = (waiting: number, own: number) => LedgerError;
 
 /**
- * Limits how many pulls read segment files at once. The others wait, and clients rotate, so that one backlog does not
- * delay all.
+ * Limits how many requests of a kind run at once, such as pulls that read segment files. The others wait, and clients
+ * rotate, so that one client's backlog does not delay all.
  */
-export class ColdSlots {
+export class FairSlots {
   readonly #slots: number;
   readonly #maxWaiting: number;
+  readonly #refusal: Refusal;
   #taken = 0;
-  /** Waiting pulls by client. The client that is next comes first. */
+  /** Waiting requests by client. The client that is next comes first. */
   readonly #waiting = new Map<object, (() => void)[]>();
   #waitingCount = 0;
 
-  constructor(slots: number, maxWaiting: number) {
+  constructor(slots: number, maxWaiting: number, refusal: Refusal) {
     this.#slots = slots;
     this.#maxWaiting = maxWaiting;
+    this.#refusal = refusal;
   }
 
   /**
    * Resolves when this client has a slot; call leave() afterwards.
-   * @throws LedgerError TOO_MANY if too many pulls are waiting
+   * @throws LedgerError the refusal, if too many requests are waiting
    */
   async enter(client: object): Promise<void> {
     if (this.#taken < this.#slots) {
@@ -29,17 +34,14 @@ export class ColdSlots {
     }
     const own = this.#waiting.get(client) ?? [];
     if (!hasFairCapacity(this.#waitingCount, own.length, this.#maxWaiting))
-      throw new LedgerError(
-        'TOO_MANY',
-        `${this.#waitingCount} pulls are waiting for the disk, ${own.length} of them from this client, and ${this.#maxWaiting} may wait; try again, or let fewer consumers catch up at once`,
-      );
+      throw this.#refusal(this.#waitingCount, own.length);
     this.#waiting.set(client, own);
     this.#waitingCount++;
     await new Promise<void>((resolve) => own.push(resolve));
   }
 
   /**
-   * Passes the slot directly to the next pull. If it were freed first, a new pull could take it too, and exceed the
+   * Passes the slot directly to the next request. If it were freed first, a new one could take it too, and exceed the
    * limit.
    */
   leave(): void {
