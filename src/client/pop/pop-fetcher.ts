@@ -211,7 +211,7 @@ export class PopFetcher {
     const { source } = feed;
     let popped: PoppedMessage[] | null;
     // Expired and filtered messages do not move the rotation on: each of them would wait for a job of another source.
-    do popped = await this.#ports.pop(source, count, 0);
+    do popped = await this.#timedPop(source, count, 0);
     while (
       popped?.length === 0 &&
       this.#feeds.has(source) &&
@@ -229,7 +229,7 @@ export class PopFetcher {
 
   async #popWaiting(feed: Feed, count: number, waitMs: number): Promise<void> {
     const askedMs = this.#core.io.clock.monotonicMs();
-    const popped = await this.#ports.pop(feed.source, count, waitMs);
+    const popped = await this.#timedPop(feed.source, count, waitMs);
     const hasWaited = feed.shares.answered(this.#core.io.clock.monotonicMs() - askedMs, feed.source.tripMs);
     const isFull = popped !== null && this.#isFull(popped, count);
     feed.fullPops = isFull ? feed.fullPops + 1 : 0;
@@ -249,6 +249,15 @@ export class PopFetcher {
     // them.
     if (this.#ports.isPaused(feed.source.topic)) await PoppedMessage.giveBackAll(popped);
     else if (!this.#handlers.addAwaited(popped)) feed.flow = 'backlog';
+  }
+
+  /** Tells the handlers how slow the broker is. A pop that may wait long for messages does not show that. */
+  async #timedPop(source: PopSource, count: number, waitMs: number): Promise<PoppedMessage[] | null> {
+    const { clock } = this.#core.io;
+    const askedMs = clock.monotonicMs();
+    const popped = await this.#ports.pop(source, count, waitMs);
+    if (waitMs <= AHEAD_MS) this.#handlers.popped(clock.monotonicMs() - askedMs - waitMs);
+    return popped;
   }
 
   /** An ordered pop is seldom full, and its source would always lose the handlers to a quicker one. */

@@ -66,6 +66,18 @@ test('a distant broker, whose answers all look as if they had waited, keeps quic
   expect(counts().ended - before).toBeGreaterThan(1_900);
 });
 
+test('the pops at an overloaded broker grow, but only to what the handlers finish in 100 ms', async () => {
+  const { clock, consumer, counts } = consumerOf(() => 1, {}, 1_000);
+  await consumer.start();
+  await clock.run(30_000);
+  const before = counts().ended;
+  await clock.run(10_000);
+  // Pops for the 4 free handlers would bring 40.
+  expect(counts().ended - before).toBeGreaterThan(2_000);
+  expect(counts().ended - before).toBeLessThan(5_000);
+  expect(counts().returned).toBe(0);
+});
+
 test('a fair group gets fewer jobs ahead than it has handlers, and none beside a slow job or under a limit', () => {
   const ahead = new FetchAhead(60_000);
   for (let i = 0; i < 100; i++) ahead.finished(10, 1_000);
