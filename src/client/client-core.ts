@@ -1,6 +1,6 @@
 import { ERRORS, type ErrorCode, LedgerError } from '../protocol/errors.ts';
 import { checkRequest } from '../protocol/frame.ts';
-import { operationOf, type RequestOp, type Requests, type Responses } from '../protocol/operations.ts';
+import { isWait, operationOf, type RequestOp, type Requests, type Responses } from '../protocol/operations.ts';
 import type { PropertyList } from '../protocol/properties.ts';
 import type { RequestKey } from '../protocol/request-key.ts';
 import { backoffMs } from './backoff.ts';
@@ -197,11 +197,11 @@ export class ClientCore {
       if (link?.ready) {
         try {
           const deadline = { ms: leftMs, wholeMs: timeoutMs, extension };
-          const answer = this.ask(link, op, withWaitLimit(body, leftMs), deadline, sent, key);
+          const answer = this.ask(link, op, withWaitLimit(op, body, leftMs), deadline, sent, key);
           const reply = await (operationOf(op)?.changesLeader ? answer : this.#whileLeading(brokerName, link, answer));
           return failure === null ? reply : { ...reply, isRepeated: true };
         } catch (error) {
-          failure = withEarlier(error as LedgerError, failure);
+          failure = withEarlier(error as LedgerError, failure, key !== null);
           if (!isRetried(failure) || failure.code === final) throw failure;
           stale = failure.code === 'NOT_LEADER';
           // A lookup that was held until its deadline says nothing about the route.
@@ -267,9 +267,10 @@ export class ClientCore {
 
 /**
  * The last attempt may get too little time for an answer. Its error must not hide why the broker refused the one
- * before.
+ * before. Nor must BUSY, which says that nothing has changed, hide that an earlier attempt may have been executed.
  */
-function withEarlier(error: LedgerError, earlier: LedgerError | null): LedgerError {
+function withEarlier(error: LedgerError, earlier: LedgerError | null, changesState: boolean): LedgerError {
+  if (changesState && error.code === 'BUSY' && earlier?.retry === 'unknown') return earlier;
   if (error.code !== 'DEADLINE_EXCEEDED' || earlier === null || earlier.retry === 'unknown') return error;
   return new LedgerError(error.code, `${error.detail}; before that: ${earlier.message}`, [earlier]);
 }
@@ -278,9 +279,11 @@ function withEarlier(error: LedgerError, earlier: LedgerError | null): LedgerErr
  * Shortens the long poll of a retried request to the time that its caller still waits. A pop that was answered later
  * would hide messages from all consumers without delivering them.
  */
-function withWaitLimit<B extends object>(body: B, leftMs: number): B {
+function withWaitLimit<B extends object>(op: RequestOp, body: B, leftMs: number): B {
   if (!('waitMs' in body)) return body;
-  return { ...body, waitMs: Math.max(0, Math.min(body.waitMs as number, Math.ceil(leftMs - ANSWER_GRACE_MS))) };
+  // Without any time, a wait for a result would bypass its window.
+  const leastMs = isWait(op, body) ? 1 : 0;
+  return { ...body, waitMs: Math.max(leastMs, Math.min(body.waitMs as number, Math.ceil(leftMs - ANSWER_GRACE_MS))) };
 }
 
 /**

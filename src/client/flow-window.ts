@@ -1,10 +1,12 @@
-/** The window grows by this fraction of what was answered: it doubles after 8 times its size was answered. */
+/** While requests queue, the window grows by this fraction of what was answered. Otherwise it grows by all of it. */
 const GROWTH = 1 / 8;
+/** An answer that takes up to this many times as long as one at low load has not queued: the times vary that much. */
+const IDLE_MARGIN = 1.5;
 /**
- * An answer may take this much longer than one at low load. That is enough to keep a broker and a line busy whose speed
- * varies. More unanswered requests would only make all others wait longer, also those of workers and other clients.
+ * The longest time that a window aims at. With many clients, each takes the queue of the others for the time at low
+ * load, and they would lengthen it for each other without end.
  */
-const MAX_QUEUEING_MS = 200;
+const LONGEST_MS = 2_000;
 /** Weight of a new measurement of the time at low load, if it has grown. */
 const SMOOTHING = 1 / 8;
 /** A request needs this many times as long as the last answers took, because their times vary. */
@@ -12,25 +14,30 @@ const ANSWER_MARGIN = 4;
 /** Bounds for that time, as parts of the request's whole time limit. */
 const RESERVE = { least: 1 / 20, most: 1 / 2 } as const;
 
-export interface WindowSizes {
+export interface WindowBounds {
   readonly least: number;
   readonly first: number;
+  /** The most that may queue at the broker. What is on its way to a distant broker and back does not count. */
   readonly most: number;
+  /**
+   * An answer may take this much longer than one at low load. It must be enough to keep a broker busy whose speed
+   * varies. More would only make all other requests wait longer, also those of workers and other clients.
+   */
+  readonly queueingMs: number;
 }
 
 /**
  * Limits what a client has unanswered at a broker to what the broker and the line handle in a short time. The surplus
  * of a peak then waits in the client, where it delays no worker, and costs the broker nothing if its time runs out.
- * Sends have such a window, counted in bytes, and lookups have one, counted in requests.
+ * Sends have such a window, counted in bytes. Lookups and waits for results each have one, counted in requests.
  *
  * Requests are served in their order, so an answer shows how long the unanswered ones took at that time, and how many
- * fit into the time allowed. For example, 1 MB takes 1 s, and an idle broker answers in 5 ms: the window becomes 205 KB.
- * It shrinks only if a request is slow that was sent soon after another slow answer, because a short pause of the broker
- * slows all requests in flight, but no later ones.
+ * fit into the time allowed. For example, 1 MB takes 1 s, an idle broker answers in 4 ms, and sends may queue for
+ * 200 ms: the window becomes 206 KB. It shrinks only if a request is slow that was sent soon after another slow answer,
+ * because a short pause of the broker slows all requests in flight, but no later ones.
  */
 export class FlowWindow {
-  readonly #least: number;
-  readonly #most: number;
+  readonly #bounds: WindowBounds;
   #size: number;
   /** How long an answer takes when hardly anything is ahead of its request. */
   #idleMs = Number.POSITIVE_INFINITY;
@@ -40,10 +47,9 @@ export class FlowWindow {
   #slowAtMs = Number.NEGATIVE_INFINITY;
   #slowMs = 0;
 
-  constructor({ least, first, most }: WindowSizes) {
-    this.#least = least;
-    this.#most = most;
-    this.#size = first;
+  constructor(bounds: WindowBounds) {
+    this.#bounds = bounds;
+    this.#size = bounds.first;
   }
 
   get size(): number {
@@ -59,27 +65,40 @@ export class FlowWindow {
     return Math.min(Math.max(ANSWER_MARGIN * this.#answerMs, RESERVE.least * timeoutMs), RESERVE.most * timeoutMs);
   }
 
-  /** @param unanswered when the request was sent, including its own size */
-  answered(size: number, unanswered: number, sentAtMs: number, nowMs: number): void {
+  /**
+   * @param unanswered when the request was sent, including its own size
+   * @param servedBefore the size of earlier requests that were served too, but whose times are unknown
+   */
+  answered(size: number, unanswered: number, sentAtMs: number, nowMs: number, servedBefore = 0): void {
+    const { least, queueingMs } = this.#bounds;
     const tookMs = nowMs - sentAtMs;
-    const wasAlone = unanswered <= Math.max(size, this.#least);
+    const wasAlone = unanswered <= Math.max(size, least);
     if (tookMs < this.#idleMs) this.#idleMs = tookMs;
     else if (wasAlone) this.#idleMs += (tookMs - this.#idleMs) * SMOOTHING;
 
-    const allowedMs = this.#idleMs + MAX_QUEUEING_MS;
+    const allowedMs = Math.min(IDLE_MARGIN * this.#idleMs + queueingMs, LONGEST_MS);
     const followsSlow = sentAtMs >= this.#slowAtMs && sentAtMs < this.#slowAtMs + this.#slowMs;
     if (tookMs <= allowedMs) {
       // A cheap request can overtake slow ones, so its answer does not show that those have become quick.
       if (followsSlow) return;
       this.#answerMs = tookMs;
       // A window that is hardly used has not shown that a larger one would be answered in time.
-      if (2 * unanswered >= this.#size) this.#size = Math.min(this.#most, this.#size + size * GROWTH);
+      if (2 * unanswered >= this.#size) this.#grow(size + servedBefore, unanswered, tookMs);
     } else if (sentAtMs >= this.#slowAtMs) {
       this.#slowAtMs = nowMs;
       this.#slowMs = tookMs;
       if (!followsSlow) return;
       this.#answerMs = tookMs;
-      this.#size = Math.max(this.#least, Math.min(this.#size, (unanswered * allowedMs) / tookMs));
+      this.#size = Math.max(least, Math.min(this.#size, (unanswered * allowedMs) / tookMs));
     }
+  }
+
+  #grow(served: number, unanswered: number, tookMs: number): void {
+    const hasQueued = tookMs > IDLE_MARGIN * this.#idleMs;
+    const onTheWay = hasQueued ? (unanswered * this.#idleMs) / tookMs : unanswered;
+    this.#size = Math.min(
+      this.#bounds.most + onTheWay,
+      this.#size + Math.min(served, unanswered) * (hasQueued ? GROWTH : 1),
+    );
   }
 }

@@ -1,12 +1,14 @@
 import type { Clock } from '../io/clock.ts';
 import { LedgerError } from '../protocol/errors.ts';
-import { isWait, operationOf, type RequestOp, type ResponseBody } from '../protocol/operations.ts';
+import { isWait, Op, operationOf, type RequestOp, type ResponseBody } from '../protocol/operations.ts';
 import type { RequestKey } from '../protocol/request-key.ts';
 import { type Deadline, DeadlineTimer } from './deadline-timer.ts';
-import { FlowWindow } from './flow-window.ts';
+import { FlowWindow, type WindowBounds } from './flow-window.ts';
 
 /** Unanswered lookups of one connection. */
-const WINDOW = { least: 2, first: 16, most: 64 } as const;
+export const LOOKUPS: WindowBounds = { least: 2, first: 16, most: 64, queueingMs: 1_000 };
+/** Waits that the broker is not known to have parked. Each job of a peak can have one, so they need more places. */
+export const WAITS: WindowBounds = { ...LOOKUPS, most: 512 };
 const NO_BYTES = new Uint8Array(0);
 
 type Answer = (error: LedgerError | null, body: unknown, raw: Uint8Array) => void;
@@ -27,7 +29,9 @@ interface Lookup extends LookupRequest {
 }
 
 /** Whether a program can make any number of such requests, for which no consumer and no send waits. */
-export function isLookup(op: RequestOp): boolean {
+export function isLookup(op: RequestOp, body: object): boolean {
+  // A worker asks without waiting whether the earlier jobs of a flow have ended.
+  if (op === Op.jobOutcomes) return isWait(op, body);
   const operation = operationOf(op);
   return operation?.answeredBy === 'currentLeader' && !operation.isUrgent;
 }
@@ -81,28 +85,35 @@ class HeldLookups {
  * until the broker has answered, even if its caller has given up.
  *
  * A *wait* is a lookup that the broker parks until a job ends. A parked wait costs nothing, so thousands may be open,
- * but the broker does not say when it has parked one. The answer to any later lookup proves it, and frees the places of
- * the earlier waits. If only waits are left, one of them is sent as a *probe*, which asks without waiting.
+ * but the broker does not say when it has parked one. So the wait that gets the last place is sent as a *probe*, which
+ * asks without waiting. Its answer proves that the earlier waits are parked, and frees their places. A connection has a
+ * second window for its waits: they have no deadline, and in a shared one they would take all places from the lookups.
  */
 export class LookupWindow {
   readonly #clock: Clock;
   readonly #endpoint: string;
   readonly #send: (request: LookupRequest, answer: Answer) => void;
-  readonly #window = new FlowWindow(WINDOW);
-  /** The two kinds take turns, so that thousands of waits do not hold up a state(). */
-  readonly #held = [new HeldLookups(), new HeldLookups()] as const;
-  #nextKind = 0;
+  readonly #window: FlowWindow;
+  readonly #held = new HeldLookups();
   /** The lookups that have a place, in the order in which they were sent, and whether each may be parked. */
   readonly #placed = new Map<Lookup, boolean>();
   #placedWaits = 0;
+  /** Waits that have left their places since the last probe. Their own times include the parking, and say nothing. */
+  #servedWaits = 0;
   /** All lookups that were not sent and not refused yet, also the late ones. */
   readonly #unsent = new Set<Lookup>();
   #isFillDue = false;
 
   /** @param send sends a request without a deadline. Its answer is an error if the connection ends */
-  constructor(clock: Clock, endpoint: string, send: (request: LookupRequest, answer: Answer) => void) {
+  constructor(
+    clock: Clock,
+    endpoint: string,
+    bounds: WindowBounds,
+    send: (request: LookupRequest, answer: Answer) => void,
+  ) {
     this.#clock = clock;
     this.#endpoint = endpoint;
+    this.#window = new FlowWindow(bounds);
     this.#send = send;
   }
 
@@ -118,7 +129,7 @@ export class LookupWindow {
     if (this.#unsent.size === 0 && this.#hasPlace) this.#place(lookup, this.#needsProbe);
     else {
       this.#unsent.add(lookup);
-      this.#held[isWait(op, body) ? 1 : 0].add(lookup);
+      this.#held.add(lookup);
       this.#fillLater();
     }
   }
@@ -151,17 +162,12 @@ export class LookupWindow {
     this.#clock.defer(() => {
       this.#isFillDue = false;
       while (this.#hasPlace) {
-        const next = this.#takeNext() ?? this.#takeNext();
+        const next = this.#held.take(this.#isLate);
         if (next === undefined) break;
         this.#place(next, this.#needsProbe);
       }
-      for (const held of this.#held) held.dropLate(this.#isLate);
+      this.#held.dropLate(this.#isLate);
     });
-  }
-
-  #takeNext(): Lookup | undefined {
-    this.#nextKind = 1 - this.#nextKind;
-    return this.#held[this.#nextKind]?.take(this.#isLate);
   }
 
   #place(lookup: Lookup, needsProbe: boolean): void {
@@ -176,10 +182,12 @@ export class LookupWindow {
     const unanswered = this.#placed.size;
     const sentAtMs = this.#clock.monotonicMs();
     this.#send({ op, key, body: isProbe ? { ...body, waitMs: 0 } : body }, (error, response, raw) => {
-      const freed = mayBeParked ? 0 : this.#freeWaitsBefore(lookup);
+      if (!mayBeParked) this.#freeWaitsBefore(lookup);
       this.#free(lookup);
-      if (!mayBeParked && error === null)
-        this.#window.answered(1 + freed, unanswered, sentAtMs, this.#clock.monotonicMs());
+      if (!mayBeParked && error === null) {
+        this.#window.answered(1, unanswered, sentAtMs, this.#clock.monotonicMs(), this.#servedWaits);
+        this.#servedWaits = 0;
+      }
 
       const mustWait = isProbe && error === null && (response as ResponseBody<'jobOutcomes'>).ends.length === 0;
       if (mustWait && lookup.answer !== null) this.#place(lookup, false);
@@ -188,18 +196,18 @@ export class LookupWindow {
     });
   }
 
-  /** @returns their number */
-  #freeWaitsBefore(answered: Lookup): number {
-    const before = this.#placedWaits;
+  #freeWaitsBefore(answered: Lookup): void {
     for (const [lookup, mayBeParked] of this.#placed) {
       if (lookup === answered || this.#placedWaits === 0) break;
       if (mayBeParked) this.#free(lookup);
     }
-    return before - this.#placedWaits;
   }
 
   #free(lookup: Lookup): void {
-    if (this.#placed.get(lookup) === true) this.#placedWaits--;
+    if (this.#placed.get(lookup) === true) {
+      this.#placedWaits--;
+      this.#servedWaits++;
+    }
     this.#placed.delete(lookup);
   }
 

@@ -160,7 +160,8 @@ export interface ProducerOptions {
   readonly retryJitter?: boolean;
   /**
    * Time limit from send() to its outcome, with all retries. Default 30 s. After it, send() rejects: with
-   * OUTCOME_UNKNOWN if the message may have been stored, otherwise with another code.
+   * OUTCOME_UNKNOWN if the message may have been stored, otherwise with another code. Under a lasting overload, a message
+   * that waits behind others is refused sooner.
    */
   readonly deliveryTimeoutMs?: number;
   /**

@@ -67,6 +67,9 @@ export interface FrameConnection {
   admit?(): void;
 }
 
+/** See FrameHandlers.isPatient. */
+export const PATIENT_DIAL_MS = 30_000;
+
 export interface FrameHandlers {
   /**
    * An accepted connection is closed when a frame is longer, until FrameConnection.admit() is called. This limits the
@@ -78,6 +81,11 @@ export interface FrameHandlers {
    * answer.
    */
   readonly mayBeBalanced?: boolean;
+  /**
+   * The last dial of this address ran out of time, so this one gets PATIENT_DIAL_MS. A broker that is starved of
+   * processor time would otherwise spend all of it on handshakes that their clients have given up.
+   */
+  readonly isPatient?: boolean;
   onOpen?(connection: FrameConnection): void;
   /** The callee owns the frame and may keep views of it. */
   onFrame(connection: FrameConnection, frame: Uint8Array): void;

@@ -16,6 +16,8 @@ const TOPIC_BYTES = 16 * 1024 * 1024;
 const MAX_BYTES = 256 * 1024 * 1024;
 /** A client has sent its message again and given up by then. */
 const DELIVERY_MS = 10_000;
+/** The default time limit of RocketMQ's clients for one attempt. */
+const CALLER_TIMEOUT_MS = 3_000;
 const IDLE_MS = 60_000;
 
 interface Sender {
@@ -105,7 +107,8 @@ export class Senders {
         maxWaitingSends: 0,
         deliveryTimeoutMs: DELIVERY_MS,
       });
-      sender = { producer: new ProducerCore(io, router, settings, tracing), usedMs: nowMs };
+      const producer = new ProducerCore(io, router, { ...settings, callerTimeoutMs: CALLER_TIMEOUT_MS }, tracing);
+      sender = { producer, usedMs: nowMs };
       sender.producer.tagCheck = checkForeignTag;
       byTopic.set(topic, sender);
     }

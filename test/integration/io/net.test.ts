@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { createConnection, createServer, type Server, Socket } from 'node:net';
+import { type AddressInfo, createConnection, createServer, type Server, Socket } from 'node:net';
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { WebSocket } from 'ws';
 import { hostOf } from '../../../src/base/host-port.ts';
@@ -226,6 +226,29 @@ describe('frames', () => {
     const sockets = Array.from({ length: 4 }, () => createConnection(listener.port, HOST).on('error', () => undefined));
     await Promise.all([done.promise, ...sockets.map((socket) => once(socket.resume(), 'close'))]);
     expect(refused.filter((reason) => reason === 'full')).toHaveLength(2);
+  });
+
+  test('a patient dial that hangs gets another one beside it', { timeout: 60_000 }, async () => {
+    const listener = track(await net.listenFrames(HOST, 0, 1_000, () => ({ onFrame: () => {}, onClose: () => {} })));
+    const sockets: Socket[] = [];
+    const proxy = createServer((socket) => {
+      const isFirst = sockets.push(socket.on('error', () => {})) === 1;
+      if (isFirst) return;
+      const upstream = createConnection(listener.port, HOST).on('error', () => {});
+      socket.pipe(upstream).pipe(socket);
+    });
+    await once(track(proxy).listen(0, HOST), 'listening');
+
+    const ended = latch<string>();
+    const connection = net.dialFrames(`ws://${HOST}:${(proxy.address() as AddressInfo).port}`, 1_000, {
+      isPatient: true,
+      onOpen: () => ended.resolve('open'),
+      onFrame: () => {},
+      onClose: () => ended.resolve('closed'),
+    });
+    expect([await ended.promise, sockets.length]).toEqual(['open', 2]);
+    connection.destroy();
+    for (const socket of sockets) socket.destroy();
   });
 
   test('a refused web page that leaves its side open does not keep a socket', async () => {

@@ -112,7 +112,7 @@ export class ScriptedGroup {
   swallowReleases = false;
   /** false: the request is refused, so the consumer retries by itself. true: the messages never come again. */
   takesSendBacks = false;
-  /** Answers to requests about transactions: a body, or an error. undefined: UNKNOWN_OPERATION. */
+  /** Answers to requests about transactions and to cancellations: a body, or an error. undefined: UNKNOWN_OPERATION. */
   transactions: (request: Request) => object | ErrorCode | undefined = () => undefined;
   /** Number of requests that were rejected because the replica is not the leader. */
   redirects = 0;
@@ -352,6 +352,7 @@ export class ScriptedGroup {
         connection.send(encodeResponse(Op.queueRange, requestId, range));
         return;
       }
+      case Op.delayCancel:
       case Op.producerHeartbeat:
       case Op.transactionEnd:
       case Op.transactionJoin:

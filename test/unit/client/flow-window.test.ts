@@ -5,7 +5,12 @@ const FRAME_BYTES = 1_000_000;
 
 /** A window of sends that has seen one answer of an idle broker, with 8 frames in flight from then on. */
 function sendWindow() {
-  const window = new FlowWindow({ least: 4_096, first: Number.POSITIVE_INFINITY, most: Number.POSITIVE_INFINITY });
+  const window = new FlowWindow({
+    least: 4_096,
+    first: Number.POSITIVE_INFINITY,
+    most: Number.POSITIVE_INFINITY,
+    queueingMs: 200,
+  });
   const answer = (sentAtMs: number, nowMs: number): void =>
     window.answered(FRAME_BYTES, 8 * FRAME_BYTES, sentAtMs, nowMs);
   answer(0, 5);
@@ -22,7 +27,7 @@ test('a pause of the broker, which delays all frames in flight, does not shrink 
 
   answer(7_000, 9_000);
   // 8 MB take 2 s.
-  expect(window.size).toBe(820_000);
+  expect(window.size).toBe(830_000);
   expect([window.reserveMs(30_000), window.reserveMs(3_000)]).toEqual([8_000, 1_500]);
 });
 
@@ -34,12 +39,23 @@ test('quick answers that overtake slow ones do not keep the window open', () => 
   expect(window.size).toBeLessThan(FRAME_BYTES);
 });
 
-test('the window grows only while it is used, and up to its bound', () => {
-  const window = new FlowWindow({ least: 2, first: 16, most: 64 });
-  for (let nowMs = 0; nowMs < 1_000; nowMs++) window.answered(1, 1, nowMs, nowMs + 1);
-  expect(window.size).toBe(16);
-  for (let nowMs = 1_000; nowMs < 2_000; nowMs++) window.answered(1, window.size, nowMs, nowMs + 1);
-  expect(window.size).toBe(64);
+test.for([1, 100])(
+  'the window grows only while it is used, until 64 queue at a broker that is %i ms away',
+  (tripMs) => {
+    const window = new FlowWindow({ least: 2, first: 16, most: 64, queueingMs: 1_000 });
+    for (let nowMs = 0; nowMs < 1_000; nowMs++) window.answered(1, 1, nowMs, nowMs + tripMs);
+    expect(window.size).toBe(16);
+    // The broker answers one in each ms.
+    for (let nowMs = 1_000; nowMs < 3_000; nowMs++)
+      window.answered(1, window.size, nowMs, nowMs + Math.max(tripMs, window.size));
+    expect(window.size).toBeCloseTo(64 + tripMs);
+  },
+);
+
+test('many clients do not lengthen the queue for each other without end', () => {
+  const window = new FlowWindow({ least: 2, first: 16, most: 64, queueingMs: 1_000 });
+  for (let nowMs = 0; nowMs < 300_000; nowMs += 3_000) window.answered(1, window.size, nowMs, nowMs + 3_000);
+  expect(window.size).toBe(2);
 });
 
 test('a leader that has moved far away is not taken for an overloaded one for ever', () => {

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { type LookupRequest, LookupWindow } from '../../../src/client/lookup-window.ts';
+import { isLookup, LOOKUPS, type LookupRequest, LookupWindow, WAITS } from '../../../src/client/lookup-window.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { ManualClock } from '../../tools/support/manual-clock.ts';
@@ -7,11 +7,11 @@ import { ManualClock } from '../../tools/support/manual-clock.ts';
 const NO_BYTES = new Uint8Array(0);
 
 /** A window before a broker that serves its requests in order, each in `serviceMs`, and parks the waits for open jobs. */
-function windowBefore(serviceMs: number) {
+function windowBefore(serviceMs: number, bounds = LOOKUPS) {
   const clock = new ManualClock();
   const broker = { received: [] as LookupRequest[], unanswered: 0, mostUnanswered: 0, parked: [] as (() => void)[] };
   let freeAtMs = 0;
-  const window = new LookupWindow(clock, 'ws://a:1', (request, answer) => {
+  const window = new LookupWindow(clock, 'ws://a:1', bounds, (request, answer) => {
     const { waitMs = 0, isOpen = false } = request.body as { waitMs?: number; isOpen?: boolean };
     const respond = (ends: unknown[]): void => answer(null, { ends }, NO_BYTES);
     broker.received.push(request);
@@ -39,13 +39,13 @@ function windowBefore(serviceMs: number) {
 const countOf = (outcomes: readonly string[], wanted: string): number =>
   outcomes.filter((each) => each === wanted).length;
 
-test('a burst that fits its time is answered in order, with at most 64 unanswered', async () => {
+test('a burst that fits its time is answered in order, with 64 queued and one being served', async () => {
   const { clock, broker, lookUp } = windowBefore(1);
   const order: number[] = [];
   for (let at = 0; at < 1_000; at++) void lookUp().then((outcome) => outcome === 'ended' && order.push(at));
   await clock.run(2_000);
   expect(order).toEqual(Array.from({ length: 1_000 }, (_, at) => at));
-  expect(broker.mostUnanswered).toBe(64);
+  expect(broker.mostUnanswered).toBeOneOf([65, 66]);
   expect(clock.armedCount).toBe(0);
 });
 
@@ -57,7 +57,7 @@ test('under a lasting peak the broker works only for callers that still wait, an
     await clock.run(10);
   }
   const afterwards = lookUp().then((outcome) => outcomes.push(`new ${outcome}`));
-  await clock.run(600);
+  await clock.run(1_500);
   expect(outcomes).toContain('new ended');
   await afterwards;
   await clock.run(3_000);
@@ -78,28 +78,34 @@ test('a lookup whose caller has given up keeps its place until the broker answer
   expect(broker.received).toHaveLength(16);
 });
 
-test('thousands of waits are parked, few at a time, and other lookups pass them', async () => {
-  const { clock, broker, lookUp, wait } = windowBefore(1);
+test('thousands of waits are parked, few at a time', async () => {
+  const { clock, broker, wait } = windowBefore(1, WAITS);
   const waits = Array.from({ length: 2_000 }, () => wait(true));
-  const outcomes: string[] = [];
-  void lookUp().then((outcome) => outcomes.push(outcome));
-  await clock.run(100);
-  expect(outcomes).toEqual(['ended']);
-
   await clock.run(20_000);
   expect(broker.parked).toHaveLength(2_000);
-  expect(broker.mostUnanswered).toBeLessThanOrEqual(65);
+  expect(broker.mostUnanswered).toBeLessThanOrEqual(WAITS.most + 2);
   expect(broker.received.length).toBeLessThan(2_100);
   for (const end of broker.parked) end();
   expect(countOf(await Promise.all(waits), 'ended')).toBe(2_000);
 });
 
 test('waits for jobs that have ended cost one request each', async () => {
-  const { clock, broker, wait } = windowBefore(1);
+  const { clock, broker, wait } = windowBefore(1, WAITS);
   const waits = Array.from({ length: 500 }, () => wait(false));
   await clock.run(1_000);
   expect(countOf(await Promise.all(waits), 'ended')).toBe(500);
   expect(broker.received).toHaveLength(500);
+});
+
+test('waits that the broker answers at once let their window grow, too', async () => {
+  const { clock, broker, wait } = windowBefore(1, WAITS);
+  for (let at = 0; at < 5_000; at++) void wait(false);
+  await clock.run(4_000);
+  expect(broker.mostUnanswered).toBeGreaterThan(200);
+});
+
+test('a worker that asks for the earlier jobs of a flow does not wait behind the lookups of its program', () => {
+  expect([isLookup(Op.jobOutcomes, { waitMs: 0 }), isLookup(Op.jobOutcomes, { waitMs: 1 })]).toEqual([false, true]);
 });
 
 test('held lookups fail with their connection, and leave no timer', async () => {
