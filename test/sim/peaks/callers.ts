@@ -24,6 +24,8 @@ export class Callers {
   perSecond = 0;
   openCalls = 0;
   readonly made: Made[] = [];
+  /** When calls succeeded. Each half of a double call counts by itself: its job is stored and worked in any case. */
+  readonly #successes: { readonly atMs: number; readonly part: number }[] = [];
   readonly #kinds: readonly Kind[];
   readonly #stock: Stock;
   readonly #nowMs: () => number;
@@ -43,7 +45,15 @@ export class Callers {
       const made: Made = { kind: prng.pick(this.#kinds), beganMs: this.#nowMs(), endedMs: Infinity, error: null };
       this.made.push(made);
       this.openCalls++;
-      await calls[made.kind]().catch((error: LedgerError) => (made.error = error));
+      let rest = 1;
+      const succeeded = (part: number): void => {
+        this.#successes.push({ atMs: this.#nowMs(), part });
+        rest -= part;
+      };
+      await calls[made.kind](() => succeeded(0.5)).then(
+        () => succeeded(rest),
+        (error: LedgerError) => (made.error = error),
+      );
       this.openCalls--;
       made.endedMs = this.#nowMs();
     };
@@ -63,7 +73,7 @@ export class Callers {
 
   /** The calls that succeeded in a second, between two times. */
   rateBetween(fromMs: number, toMs: number): number {
-    const done = this.made.filter(({ endedMs, error }) => error === null && endedMs >= fromMs && endedMs < toMs);
-    return (1_000 * done.length) / (toMs - fromMs);
+    const done = this.#successes.filter(({ atMs }) => atMs >= fromMs && atMs < toMs);
+    return (1_000 * done.reduce((sum, { part }) => sum + part, 0)) / (toMs - fromMs);
   }
 }

@@ -21,7 +21,8 @@ export interface Stock {
   readonly finished: AddedJob[];
 }
 
-export type Call = () => Promise<unknown>;
+/** @param halfDone for a kind that is two calls of the client, of which the first has succeeded */
+export type Call = (halfDone: () => void) => Promise<unknown>;
 
 /** @returns the calls of one client, by their kind */
 export function callsOf(client: LedgerClient, prng: Prng, { accounts, waiting, finished }: Stock) {
@@ -42,7 +43,17 @@ export function callsOf(client: LedgerClient, prng: Prng, { accounts, waiting, f
     unique: () => store((body) => mails.add(body, { dedupKey: `key ${idOf(body)}` })),
     // Each has its own time, and so its own batch.
     reminder: () => client.jobs('reminders').add('later', { delayMs: DAY_MS + prng.between(0, 1_000_000) }),
-    call: async () => calls.result(await store((body) => calls.add(body))),
+    call: async (halfDone: () => void) => {
+      const job = await store((body) => calls.add(body));
+      halfDone();
+      await calls.result(job);
+    },
+    // The worker of the second job looks up the end of the first.
+    flow: async (halfDone: () => void) => {
+      const first = await store((body) => calls.add(body));
+      halfDone();
+      await store((body) => mails.add(body, { after: [first] }));
+    },
     event: () => store((body) => producer.send({ topic: 'events', orderingKey: `key ${prng.between(1, 50)}`, body })),
     transaction: () =>
       store((body) => transactions.sendInTransaction({ topic: 'events', body }, () => accounts.commit(idOf(body)))),
@@ -56,7 +67,7 @@ export function callsOf(client: LedgerClient, prng: Prng, { accounts, waiting, f
 }
 
 export type Kind = keyof ReturnType<typeof callsOf>;
-export const SENDS: readonly Kind[] = ['add', 'bulk', 'unique', 'reminder', 'call', 'event', 'transaction'];
+export const SENDS: readonly Kind[] = ['add', 'bulk', 'unique', 'reminder', 'call', 'flow', 'event', 'transaction'];
 export const LOOKUPS: readonly Kind[] = ['state', 'get', 'oldResult', 'counts', 'list', 'lag'];
 
 const idOf = (body: string | Uint8Array): number => Number.parseInt(Buffer.from(body).toString('utf8', 0, 12), 10);

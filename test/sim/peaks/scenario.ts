@@ -170,7 +170,8 @@ class Peak {
 }
 
 export async function runPeak(seed: number, changes: Partial<Plan> = {}): Promise<PeakRecord> {
-  const config = { standbyOf: '', segmentBytes: 64 * MIB, snapshotIntervalBytes: 64 * MIB };
+  // A replica with a hundredth of a core can need longer than the default election timeout for one turn.
+  const config = { standbyOf: '', electionTimeoutMs: 2_000, segmentBytes: 64 * MIB, snapshotIntervalBytes: 64 * MIB };
   using world = new TwoSites(seed, { config });
   return await new Peak(world, { ...drawPlan(world.prng), ...changes }).run();
 }

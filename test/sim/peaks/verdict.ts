@@ -6,6 +6,8 @@ import type { Plan } from './plan.ts';
 
 /** The part of its capacity that the broker group must complete. */
 const LEAST_RATE = 0.8;
+/** The same for the results of calls. Their adds, which cost less, may displace them, but not entirely. */
+const LEAST_RATE_OF_RESULTS = 0.1;
 /** The rate is judged from this slice on: before, the deadlines of the first sends have not come. */
 const FIRST_JUDGED_SLICE = 4;
 const RECOVERY_MS = 10_000;
@@ -31,7 +33,18 @@ export interface PeakRecord {
 const describe = ({ kind, beganMs, endedMs, error }: Made): string =>
   `${kind} at ${Math.round(beganMs)} ms, after ${Math.round(endedMs - beganMs)} ms: ${error?.message ?? 'done'}`;
 
-function faultsOf({ plan, capacity, endedMs, slices, elections, greedy, modest, accounts }: PeakRecord): string[] {
+/** Whether hardly any caller got its result in the second half of the peak. */
+function haveResultsStarved({ plan, capacity, beganMs, endedMs, greedy }: PeakRecord): boolean {
+  const halfMs = (endedMs - beganMs) / 2;
+  const done = greedy.filter(
+    (made) => made.error === null && made.endedMs > endedMs - halfMs && made.endedMs < endedMs,
+  );
+  const least = (LEAST_RATE_OF_RESULTS * capacity * halfMs) / 1_000 / plan.kinds.length;
+  return plan.kinds.includes('call') && done.filter(({ kind }) => kind === 'call').length < least;
+}
+
+function faultsOf(record: PeakRecord): string[] {
+  const { plan, capacity, endedMs, slices, elections, greedy, modest, accounts } = record;
   const faults = accounts.faults();
   const refuse = (what: string, calls: readonly Made[], allowed = 0): void => {
     if (calls.length > allowed) faults.push(`${calls.length} ${what}, such as ${describe(calls[0] as Made)}`);
@@ -42,6 +55,7 @@ function faultsOf({ plan, capacity, endedMs, slices, elections, greedy, modest, 
   if (rate < LEAST_RATE * capacity)
     faults.push(`${Math.round(rate)} calls a second succeeded, of ${Math.round(capacity)}`);
   if (slices.some(({ backlog, runs }) => runs < Math.min(backlog, capacity) / 2)) faults.push('the workers starved');
+  if (haveResultsStarved(record)) faults.push('the waits for results starved');
   if (plan.incident === 'none' && elections > 0) faults.push(`${elections} elections`);
 
   const successes = greedy.filter(({ error }) => error === null).length;
