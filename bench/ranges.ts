@@ -27,5 +27,8 @@ export function rangeText({ median: middle, min, max }: Range): string {
   return figure(min) === figure(max) ? figure(middle) : `${figure(middle)} (${figure(min)}–${figure(max)})`;
 }
 
+/** @param values one for each round that has not failed */
+export const cell = (values: readonly number[]): string => (values.length === 0 ? '–' : rangeText(rangeOf(values)));
+
 export const markdownTable = (head: readonly string[], rows: readonly (readonly string[])[]): string =>
   [head, head.map(() => '---'), ...rows].map((cells) => `| ${cells.join(' | ')} |`).join('\n');

@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # BullMQ on one Redis, without replicas. Redis syncs each write; with SYNCED=no once a second.
-# usage: bullmq.sh ROW…     rows: sync-N async-N batch-N e2e-N curve calls-N pop pop256 priorities dedup jobs jobs-distant
+# usage: bullmq.sh ROW…     rows: sync-N async-N batch-N e2e-N curve calls-N pop pop256 priorities dedup jobs jobs-distant peak
 #        bullmq.sh serve    prints Redis's port and the directory of BullMQ, and keeps Redis running until its input ends
 . "$(dirname "$0")/common.sh"
 version=${BULLMQ_VERSION:-6.9.14}
 need redis-server
 node_clients "$cache/bullmq-$version" "bullmq@$version" ioredis@6.2.0
 
-select_rows '(sync|async|batch|e2e|calls)-[0-9]+|curve|pop|pop256|priorities|dedup|jobs|jobs-distant|serve' "$@"
+select_rows '(sync|async|batch|e2e|calls)-[0-9]+|curve|pop|pop256|priorities|dedup|jobs|jobs-distant|peak|serve' "$@"
 [ ${#rows[@]} -gt 0 ] || exit 0
 if [ "${SYNCED:-yes}" = yes ]; then peer=bullmq-synced syncing=always; else peer=bullmq syncing=everysec; fi
 

@@ -132,6 +132,8 @@ measure_jobs() {
 node_row() {
   if [[ $1 == jobs* ]]; then
     measure_jobs "$1" node "$rivals/jobs/application.ts" "$2" "$3"
+  elif [ "$1" = peak ]; then
+    run_load node --max-old-space-size=8192 "${heavy_client[@]}" "$rivals/node/peak.ts" "$2" "$3" "${servers[*]}"
   elif [[ $1 == calls-* ]]; then
     run_load node "$rivals/node/calls.ts" "$@"
   else

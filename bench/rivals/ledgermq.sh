@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # LedgerMQ, called like its rivals: three replicas with default settings, started anew for each row.
-# usage: ledgermq.sh ROW…     rows: sync-N async-N batch-N batch-N-retention e2e-N curve calls-N consume pop pop256 singles priorities retried declined transactions dedup jobs jobs-distant
+# usage: ledgermq.sh ROW…     rows: sync-N async-N batch-N batch-N-retention e2e-N curve calls-N consume pop pop256 singles priorities retried declined transactions dedup jobs jobs-distant peak
 . "$(dirname "$0")/common.sh"
 # With these, the programs would measure another cluster.
 unset LEDGERMQ_ENDPOINT LEDGERMQ_CONTEXT
@@ -43,11 +43,11 @@ rivals_row() {
   stop_servers
 }
 
-select_rows '(sync|async|batch|e2e|calls)-[0-9]+|curve|batch-[0-9]+-retention|consume|pop|pop256|singles|priorities|retried|declined|transactions|dedup|jobs|jobs-distant' "$@"
+select_rows '(sync|async|batch|e2e|calls)-[0-9]+|curve|batch-[0-9]+-retention|consume|pop|pop256|singles|priorities|retried|declined|transactions|dedup|jobs|jobs-distant|peak' "$@"
 for row in ${rows[@]+"${rows[@]}"}; do
   IFS=- read -r mode count _ <<<"$row"
   case $row in
-    jobs* | calls-*) rivals_row "$row" ledgermq "$peer" ;;
+    jobs* | calls-* | peak) rivals_row "$row" ledgermq "$peer" ;;
     curve)
       rivals_row "$row" ledgermq-stream "$peer"
       rivals_row "$row" ledgermq "$peer-worker" ;;

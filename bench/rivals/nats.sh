@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # NATS JetStream with its Node client: three servers, and streams in files with three replicas. Each write is synced, unless SYNCED=no.
-# usage: nats.sh ROW…     rows: sync-N async-N e2e-N curve consume pop dedup jobs jobs-distant
+# usage: nats.sh ROW…     rows: sync-N async-N e2e-N curve consume pop dedup jobs jobs-distant peak
 . "$(dirname "$0")/common.sh"
 version=${NATS_VERSION:-2.15.4}
 home=$cache/nats-$version
@@ -12,7 +12,7 @@ if [ "$client" = go ]; then
   is_current "$home/load" "$rivals/nats" || { go build -C "$rivals/nats" -o "$home/load" . >&2 && touch "$home/load"; }
   peer=nats-go own_rows='size-[0-9]+'
 else
-  peer=nats own_rows=dedup
+  peer=nats own_rows='dedup|peak'
 fi
 
 select_rows "(sync|async|e2e)-[0-9]+|curve|consume|pop|jobs|jobs-distant|$own_rows" "$@"
@@ -59,7 +59,7 @@ for row in "${rows[@]}"; do
   case $client:$row in
     *:jobs) create explicit live rehearsal old ;;
     *:jobs-distant) create explicit live ;;
-    node:pop) create explicit "$row" ;;
+    node:pop | node:peak) create explicit "$row" ;;
     node:consume | node:e2e-* | node:curve) create all "$row" ;;
     node:*) create unread "$row" ;;
   esac
