@@ -1,5 +1,6 @@
 import { Cancellations } from '../../../src/broker/delay/state/cancellations.ts';
 import { JobListService } from '../../../src/broker/jobs/lists/service.ts';
+import type { Session } from '../../../src/broker/session.ts';
 import type { RequestBody } from '../../../src/protocol/operations.ts';
 import { type Canary, patch } from './canary.ts';
 
@@ -31,10 +32,11 @@ export const JOB_LIST_CANARIES: readonly Canary[] = [
         JobListService.prototype,
         'list',
         (original) =>
-          function (this: JobListService, request: RequestBody<'jobList'>) {
+          function (this: JobListService, session: Session, request: RequestBody<'jobList'>) {
             const [dueMs] = request.after;
             return original.call(
               this,
+              session,
               request.state === 'delayed' && dueMs !== undefined ? { ...request, after: [dueMs + 1] } : request,
             );
           },
