@@ -178,6 +178,8 @@ export class ClientCore {
     const { clock, random } = this.io;
     let deadlineAt = clock.monotonicMs() + timeoutMs;
     let failure: LedgerError | null = null;
+    /** Of an attempt that may have changed something. A later BUSY must not hide it, because BUSY denies any change. */
+    let doubt: LedgerError | null = null;
     const extension = (): number => {
       if (goesOn?.() !== true && staysOpen?.() !== true) return 0;
       // Another replica may lead by now.
@@ -190,6 +192,7 @@ export class ClientCore {
       if (nowMs >= deadlineAt && goesOn?.() === true) deadlineAt = nowMs + timeoutMs;
       const leftMs = deadlineAt - nowMs;
       if (this.#sleeps.closed) throw new LedgerError('CLOSED');
+      if (leftMs <= 0 && failure?.code === 'BUSY') throw doubt ?? failure;
       if (leftMs <= 0) throw failure ?? this.router.noLeader(brokerName);
       const link = this.router.leader(brokerName);
       const term = this.router.term(brokerName);
@@ -201,7 +204,8 @@ export class ClientCore {
           const reply = await (operationOf(op)?.changesLeader ? answer : this.#whileLeading(brokerName, link, answer));
           return failure === null ? reply : { ...reply, isRepeated: true };
         } catch (error) {
-          failure = withEarlier(error as LedgerError, failure, key !== null);
+          failure = withEarlier(error as LedgerError, failure);
+          if (key !== null && failure.retry === 'unknown') doubt = failure;
           if (!isRetried(failure) || failure.code === final) throw failure;
           stale = failure.code === 'NOT_LEADER';
           // A lookup that was held until its deadline says nothing about the route.
@@ -267,10 +271,9 @@ export class ClientCore {
 
 /**
  * The last attempt may get too little time for an answer. Its error must not hide why the broker refused the one
- * before. Nor must BUSY, which says that nothing has changed, hide that an earlier attempt may have been executed.
+ * before.
  */
-function withEarlier(error: LedgerError, earlier: LedgerError | null, changesState: boolean): LedgerError {
-  if (changesState && error.code === 'BUSY' && earlier?.retry === 'unknown') return earlier;
+function withEarlier(error: LedgerError, earlier: LedgerError | null): LedgerError {
   if (error.code !== 'DEADLINE_EXCEEDED' || earlier === null || earlier.retry === 'unknown') return error;
   return new LedgerError(error.code, `${error.detail}; before that: ${earlier.message}`, [earlier]);
 }

@@ -33,14 +33,16 @@ export interface WindowBounds {
  *
  * Requests are served in their order, so an answer shows how long the unanswered ones took at that time, and how many
  * fit into the time allowed. For example, 1 MB takes 1 s, an idle broker answers in 4 ms, and sends may queue for
- * 200 ms: the window becomes 206 KB. It shrinks only if a request is slow that was sent soon after another slow answer,
- * because a short pause of the broker slows all requests in flight, but no later ones.
+ * 200 ms: the window becomes 206 KB. It shrinks only if answers stay slow, because a short pause of the broker slows
+ * all requests in flight, but no later ones.
  */
 export class FlowWindow {
   readonly #bounds: WindowBounds;
   #size: number;
   /** How long an answer takes when hardly anything is ahead of its request. */
   #idleMs = Number.POSITIVE_INFINITY;
+  /** The quickest answer of all. Unlike the time above, it contains no queue of other clients. */
+  #tripMs = Number.POSITIVE_INFINITY;
   /** How long the last answer took that no single pause has delayed. */
   #answerMs = 0;
   /** When the last slow answer came, and how long it took. Requests that were in flight beside it do not count. */
@@ -73,6 +75,7 @@ export class FlowWindow {
     const { least, queueingMs } = this.#bounds;
     const tookMs = nowMs - sentAtMs;
     const wasAlone = unanswered <= Math.max(size, least);
+    this.#tripMs = Math.min(this.#tripMs, tookMs);
     if (tookMs < this.#idleMs) this.#idleMs = tookMs;
     else if (wasAlone) this.#idleMs += (tookMs - this.#idleMs) * SMOOTHING;
 
@@ -84,18 +87,23 @@ export class FlowWindow {
       this.#answerMs = tookMs;
       // A window that is hardly used has not shown that a larger one would be answered in time.
       if (2 * unanswered >= this.#size) this.#grow(size + servedBefore, unanswered, tookMs);
-    } else if (sentAtMs >= this.#slowAtMs) {
+      return;
+    }
+
+    if (sentAtMs >= this.#slowAtMs) {
       this.#slowAtMs = nowMs;
       this.#slowMs = tookMs;
-      if (!followsSlow) return;
-      this.#answerMs = tookMs;
-      this.#size = Math.max(least, Math.min(this.#size, (unanswered * allowedMs) / tookMs));
     }
+    // After a pause, the answers to all requests in flight would have come together.
+    const isTrickling = nowMs - this.#slowAtMs > LONGEST_MS;
+    if (!followsSlow && !isTrickling) return;
+    this.#answerMs = tookMs;
+    this.#size = Math.max(least, Math.min(this.#size, (unanswered * allowedMs) / tookMs));
   }
 
   #grow(served: number, unanswered: number, tookMs: number): void {
-    const hasQueued = tookMs > IDLE_MARGIN * this.#idleMs;
-    const onTheWay = hasQueued ? (unanswered * this.#idleMs) / tookMs : unanswered;
+    const hasQueued = tookMs > IDLE_MARGIN * this.#tripMs;
+    const onTheWay = hasQueued ? (unanswered * this.#tripMs) / tookMs : unanswered;
     this.#size = Math.min(
       this.#bounds.most + onTheWay,
       this.#size + Math.min(served, unanswered) * (hasQueued ? GROWTH : 1),

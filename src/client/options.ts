@@ -179,7 +179,7 @@ export interface ProducerOptions {
    * without added latency. Increase it to get larger batches.
    */
   readonly lingerMs?: number;
-  /** Maximum size of a batch. Default 256 KiB. A larger message gets a batch of its own. */
+  /** Maximum size of a batch. Default 256 KiB; down to 32 KiB while a broker is overloaded. A larger message gets a batch of its own. */
   readonly maxBatchBytes?: number;
   /** Maximum number of messages in a batch, 1…65535. Default 4096. */
   readonly maxBatchMessages?: number;

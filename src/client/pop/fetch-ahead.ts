@@ -32,7 +32,7 @@ export class FetchAhead {
   /** Those of the last answer. */
   controls: ControlsNotice | undefined;
   #beganMs = 0;
-  /** Quick handlers that ended in the current time window and in the one before, and the time that they took. */
+  /** Quick handlers that ended in the current time window and in the one before, and the time that all handlers took. */
   #ended = 0;
   #endedBefore = 0;
   #busyMs = 0;
@@ -51,8 +51,7 @@ export class FetchAhead {
   /** A handler that takes longer than AHEAD_MS does not count: to wait for a pop costs it little. */
   finished(tookMs: number, nowMs: number): void {
     this.#advance(nowMs);
-    if (tookMs >= this.#aheadMs) return;
-    this.#ended++;
+    if (tookMs < this.#aheadMs) this.#ended++;
     this.#busyMs += tookMs;
   }
 

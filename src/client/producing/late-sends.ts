@@ -13,7 +13,8 @@ const CALM_MS = 5_000;
  * At first a batch may wait as long as its answer can still come in time, so a short peak loses no send. The first late
  * batch shows that the peak is longer than that. Further waiting stores no more messages, and would keep the producer
  * slow long after the peak's end. So the allowed wait shrinks by a second in each second, from about 28 s to 3 s by
- * default. It does not drop at once, because a producer that catches up after an outage also has a few late batches.
+ * default.
+ * It does not drop at once, because the peak may end soon after its first late batch.
  */
 export class LateSends {
   readonly #settings: ProducerSettings;
@@ -28,26 +29,33 @@ export class LateSends {
     this.#window = window;
   }
 
-  /** The sends until that time wait for a leader, and not for an overload. So they keep their whole time limit. */
+  /** The sends until that time wait for a leader. */
   missedLeader(untilMs: number): void {
     this.#leaderMissedMs = untilMs;
   }
 
   /**
-   * @param isThrottled the batch waits for a quota, which is no overload. `maxQuotaWaitMs` can shorten that wait
+   * @param isThrottled the batch has waited for a quota
    * @returns how long the first message of the batch has waited, if that is too long; otherwise null
    */
-  judge({ deadlineAt }: Pick<OutBatch, 'deadlineAt'>, nowMs: number, isThrottled = false): number | null {
-    const { deliveryTimeoutMs, callerTimeoutMs = deliveryTimeoutMs } = this.#settings;
-    const calledMs = deadlineAt - deliveryTimeoutMs;
-    const timeoutMs = calledMs > this.#leaderMissedMs ? callerTimeoutMs : deliveryTimeoutMs;
-    const longestMs = timeoutMs - this.#window.reserveMs(timeoutMs);
-    if (isThrottled || nowMs - this.#lastLateMs > CALM_MS) this.#firstLateMs = nowMs;
-    const allowedMs = Math.max(longestMs - (nowMs - this.#firstLateMs), Math.min(longestMs, OVERLOADED_WAIT_MS));
-
+  judge(batch: Pick<OutBatch, 'deadlineAt' | 'callerTimeoutMs'>, nowMs: number, isThrottled: boolean): number | null {
+    const { deliveryTimeoutMs, lingerMs } = this.#settings;
+    const calledMs = batch.deadlineAt - deliveryTimeoutMs;
     const waitedMs = nowMs - calledMs;
-    if (waitedMs <= allowedMs) return null;
+    const isOverloaded = nowMs - this.#lastLateMs <= CALM_MS;
+    // A wait for a quota or for a leader begins no overload, and may take the whole time.
+    if (!isOverloaded && (isThrottled || calledMs <= this.#leaderMissedMs))
+      return waitedMs > this.#longestWaitMs(deliveryTimeoutMs) ? waitedMs : null;
+
+    if (!isOverloaded) this.#firstLateMs = nowMs;
+    const longestMs = this.#longestWaitMs(Math.min(deliveryTimeoutMs, batch.callerTimeoutMs ?? deliveryTimeoutMs));
+    const shortestMs = Math.min(longestMs, lingerMs + OVERLOADED_WAIT_MS);
+    if (waitedMs <= Math.max(longestMs - (nowMs - this.#firstLateMs), shortestMs)) return null;
     this.#lastLateMs = nowMs;
     return waitedMs;
+  }
+
+  #longestWaitMs(timeoutMs: number): number {
+    return timeoutMs - this.#window.reserveMs(timeoutMs);
   }
 }

@@ -40,6 +40,8 @@ export class PendingMessage implements BatchMessage, CopiedBody {
    * topic.
    */
   calledAt: number | null = null;
+  /** See SendDetails. */
+  callerTimeoutMs: number | undefined = undefined;
   resolve: Resolve | null = null;
   reject: Reject | null = null;
   callback: SendCallback | null = null;
@@ -83,6 +85,8 @@ export class OutBatch {
   readonly deadlineAt: number;
   sizeBytes = 0;
   largestBodyBytes = 0;
+  /** The longest `callerTimeoutMs` of its messages; undefined if they have none. */
+  callerTimeoutMs: number | undefined = undefined;
   /** Whether any of its messages has tracing spans. */
   traced = false;
   closed = false;
@@ -169,6 +173,8 @@ export class OutBatch {
     this.messages.push(message);
     this.sizeBytes += message.sizeBytes;
     if (message.trace !== null) this.traced = true;
+    if (message.callerTimeoutMs !== undefined)
+      this.callerTimeoutMs = Math.max(this.callerTimeoutMs ?? 0, message.callerTimeoutMs);
     this.largestBodyBytes = Math.max(this.largestBodyBytes, message.body.length);
   }
 

@@ -10,8 +10,6 @@ export interface ProducerSettings {
   readonly retryTimesWhenSendFailed: number;
   readonly retryBackoff: BackoffOptions;
   readonly deliveryTimeoutMs: number;
-  /** For a gateway: its callers give up sooner, so a send that has waited this long behind others is not stored. */
-  readonly callerTimeoutMs?: number;
   readonly maxQuotaWaitMs: number;
   readonly sendTimeoutMs: number;
   readonly lingerMs: number;

@@ -13,6 +13,8 @@ export interface OutgoingMessage {
   readonly properties: PropertyList;
   readonly bornTimeMs: number;
   readonly isHalf: boolean;
+  /** Its client waits for no answer. */
+  readonly isOneWay?: boolean;
 }
 
 /** The fields of a message that come from the user properties of a RocketMQ client. */

@@ -1,5 +1,5 @@
 import { isWithinShare } from '../../base/fair-share.ts';
-import { ProducerCore } from '../../client/producing/producer-core.ts';
+import { ProducerCore, type SendDetails } from '../../client/producing/producer-core.ts';
 import { producerSettings } from '../../client/producing/producer-settings.ts';
 import type { SendResult } from '../../client/types.ts';
 import { LedgerError } from '../../protocol/errors.ts';
@@ -50,7 +50,7 @@ export class Senders {
   send(cluster: GatewayCluster, outgoing: OutgoingMessage): Promise<SendResult> {
     const { message } = outgoing;
     return this.#withProducer(cluster, message.topic, message.body.length, (producer) =>
-      producer.sendWith(message, outgoing),
+      producer.sendWith(message, detailsOf(outgoing)),
     );
   }
 
@@ -58,7 +58,9 @@ export class Senders {
   sendBatch(cluster: GatewayCluster, topic: string, batch: readonly OutgoingMessage[]): Promise<SendResult[]> {
     const messages = batch.map(({ message }) => message);
     const sizeBytes = messages.reduce((sum, { body }) => sum + body.length, 0);
-    return this.#withProducer(cluster, topic, sizeBytes, (producer) => producer.sendBatch(messages, undefined, batch));
+    return this.#withProducer(cluster, topic, sizeBytes, (producer) =>
+      producer.sendBatch(messages, undefined, batch.map(detailsOf)),
+    );
   }
 
   /** Waits for the sends that have begun. */
@@ -107,8 +109,7 @@ export class Senders {
         maxWaitingSends: 0,
         deliveryTimeoutMs: DELIVERY_MS,
       });
-      const producer = new ProducerCore(io, router, { ...settings, callerTimeoutMs: CALLER_TIMEOUT_MS }, tracing);
-      sender = { producer, usedMs: nowMs };
+      sender = { producer: new ProducerCore(io, router, settings, tracing), usedMs: nowMs };
       sender.producer.tagCheck = checkForeignTag;
       byTopic.set(topic, sender);
     }
@@ -125,6 +126,11 @@ export class Senders {
     }
     return login;
   }
+}
+
+function detailsOf({ properties, bornTimeMs, isHalf, isOneWay }: OutgoingMessage): SendDetails {
+  const callerTimeoutMs = isOneWay === true ? Number.POSITIVE_INFINITY : CALLER_TIMEOUT_MS;
+  return { properties, bornTimeMs, isHalf, callerTimeoutMs };
 }
 
 function closeIdle(byTopic: Map<string, Sender>, beforeMs: number): void {

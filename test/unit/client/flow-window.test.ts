@@ -31,6 +31,12 @@ test('a pause of the broker, which delays all frames in flight, does not shrink 
   expect([window.reserveMs(30_000), window.reserveMs(3_000)]).toEqual([8_000, 1_500]);
 });
 
+test('answers that trickle in shrink the window before those in flight have all come', () => {
+  const { window, answer } = sendWindow();
+  for (let frame = 1; frame <= 4; frame++) answer(10, frame * 1_000);
+  expect(window.size).toBeLessThan(FRAME_BYTES);
+});
+
 test('quick answers that overtake slow ones do not keep the window open', () => {
   const { window, answer } = sendWindow();
   answer(0, 2_000);

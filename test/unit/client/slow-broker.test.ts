@@ -42,11 +42,11 @@ test('a change that may have been executed does not end as BUSY, which would den
   const group = new ScriptedGroup();
   const client = group.client();
   let attempts = 0;
-  group.transactions = () => (attempts++ === 0 ? 'OUTCOME_UNKNOWN' : 'BUSY');
+  group.transactions = () => (['OUTCOME_UNKNOWN', 'NOT_READY'] as const)[attempts++] ?? 'BUSY';
   const outcome = client
     .admin()
     .cancelDelayed('0'.repeat(32), 't')
     .catch(({ code }) => code);
   await group.clock.run(60_000);
-  expect([attempts > 1, await outcome]).toEqual([true, 'OUTCOME_UNKNOWN']);
+  expect([attempts > 2, await outcome]).toEqual([true, 'OUTCOME_UNKNOWN']);
 });

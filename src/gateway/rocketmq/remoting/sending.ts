@@ -90,7 +90,7 @@ export class Sending implements RemotingPart {
     const topicNumber = isOneWay ? 0 : await topicNumberOf(cluster, brokerName, topic);
     const content = { ...send, body: await plainBodyOf(send, cluster.maxBodyBytes) };
     const contents = send.isBatch ? splitBatch(content.body) : [content];
-    const messages = contents.map((each) => outgoing(send, each, route, queue, request));
+    const messages = contents.map((each) => ({ ...outgoing(send, each, route, queue, request), isOneWay }));
     const [first] = messages;
     const { senders } = this.#options;
     if (!send.isBatch && first !== undefined)
