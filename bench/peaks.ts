@@ -3,6 +3,12 @@ import { measure, prepare, printTable, TITLES } from './contenders.ts';
 import { cell, markdownTable } from './ranges.ts';
 import type { Peak, Stage } from './rivals/node/peak.ts';
 
+const FIGURES: readonly ((stage: Stage) => number)[] = [
+  ({ confirmed }) => confirmed,
+  ({ worked }) => worked,
+  ({ waitMs }) => waitMs / 1_000,
+];
+
 /** @param columns by contender, the rounds that have not failed */
 function peaksTable(columns: ReadonlyMap<string, readonly Peak[]>): string {
   const all = [...columns.values()];
@@ -11,8 +17,8 @@ function peaksTable(columns: ReadonlyMap<string, readonly Peak[]>): string {
     cell(rounds.flatMap(({ stages }) => stages.filter((stage) => stage.load === load).map(figure)));
   const row = (label: string, cellOf: (rounds: readonly Peak[]) => string): string[] => [label, ...all.map(cellOf)];
   const ratesRow = (load: number): string[] =>
-    row(`at ${load} times that: confirmed; worked`, (rounds) =>
-      [at(rounds, load, ({ confirmed }) => confirmed), at(rounds, load, ({ worked }) => worked)].join('; '),
+    row(`at ${load} times that: confirmed; worked; wait in s`, (rounds) =>
+      FIGURES.map((figure) => at(rounds, load, figure)).join('; '),
     );
 
   const most = Math.max(...loads);
@@ -23,9 +29,6 @@ function peaksTable(columns: ReadonlyMap<string, readonly Peak[]>): string {
       ...loads.map(ratesRow),
       row(`at ${most} times: offered`, (rounds) => at(rounds, most, ({ offered }) => offered)),
       row(`at ${most} times: outcome unknown`, (rounds) => at(rounds, most, ({ unknown }) => unknown)),
-      row(`at ${most} times: seconds until a confirmation`, (rounds) =>
-        at(rounds, most, ({ waitMs }) => waitMs / 1_000),
-      ),
     ],
   );
 }

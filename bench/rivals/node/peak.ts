@@ -32,7 +32,7 @@ export interface Peak {
 const SHARE = 0.1;
 const LOADS = [0.5, 1, 2, 3, 5];
 const STAGE_MS = 3_000 * Number(process.env['SECONDS_EACH']);
-const CALLERS = 256;
+const CALLERS = 2_048;
 const TICK_MS = 2;
 const JOB = { text: 'a'.repeat(190) };
 /** LedgerMQ's codes for a send that is not stored. The rivals' clients have none. */

@@ -16,7 +16,9 @@ test('a broker that needs long for each hello gets a second dial, and no third',
     return {
       onFrame: (connection, frame) => {
         const { requestId } = decodeRequest(frame);
-        clock.setTimer(20_000, () => connection.send(encodeResponse(Op.hello, requestId, RESPONSES[Op.hello])));
+        clock.setTimer(20_000, () =>
+          connection.send(encodeResponse(Op.hello, requestId, { ...RESPONSES[Op.hello], enforcesLevel: true })),
+        );
       },
       onClose: () => {},
     };
