@@ -35,7 +35,7 @@ async function sendWith(answers: Readonly<Record<number, object | ErrorCode>>) {
 }
 
 test.each([
-  ['a broker group below feature level 14', 'FEATURE_LEVEL', 'FEATURE_LEVEL', 0],
+  ['a refusal for the feature level', 'FEATURE_LEVEL', 'FEATURE_LEVEL', 0],
   ['a full line', 'TOO_MANY', 'TOO_MANY', 0],
   ['no answer in time', 'OUTCOME_UNKNOWN', 'RETRIES_EXHAUSTED', 0],
 ] as const)('a join that meets %s', async (_, refusal, end, runs) => {

@@ -261,3 +261,15 @@ test.each([false, true])(
     ]);
   },
 );
+
+test('a failure is reported singly to a broker group whose feature level refuses the shared request', async () => {
+  const failing = () => Promise.reject(new Error('no'));
+  const { core, clock, requestsOf } = await started({ handler: failing }, ['a'], pops(1));
+  const { askLeader } = core;
+  core.askLeader = ((...args: Parameters<typeof askLeader>) =>
+    args[1] === Op.popRelease
+      ? Promise.reject(new LedgerError('FEATURE_LEVEL'))
+      : askLeader.apply(core, args)) as typeof askLeader;
+  await clock.run(1_000);
+  expect(requestsOf(Op.popChange)).toMatchObject([{ begun: true, state: 'failed' }]);
+});

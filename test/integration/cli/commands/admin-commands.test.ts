@@ -554,4 +554,17 @@ describe('administration', () => {
     expect(ran).toMatchObject({ exit: 4, stdout: '' });
     expect(ran.stderr).toContain('replica 3 is behind: it has applied entry 80 of 100');
   });
+
+  test('cluster upgrade raises no level while a replica runs an older release', async () => {
+    const script: Script = (replicaId, { op }) => {
+      if (op !== Op.clusterStatus) return undefined;
+      const replicas = brokers?.endpoints.map((endpoint, at) => ({ replicaId: at + 1, endpoint }));
+      const self = raftStatus(replicaId, 2, { newestFeatureLevel: replicaId === 3 ? 14 : 15 });
+      return { clusterId: 'fake', brokers: [{ brokerName: 'a', term: 4, leader: 2, replicas }], self };
+    };
+    const ran = await ask(script, ['cluster', 'upgrade']);
+    expect(ran.exit).toBe(1);
+    expect(ran.stderr).toContain('without feature level 15: replica 3 of group a');
+    expect(brokers?.asked).toEqual([]);
+  });
 });
