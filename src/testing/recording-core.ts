@@ -5,6 +5,7 @@ import { valueOfNote } from '../client/results/note-json.ts';
 import { Router } from '../client/router.ts';
 import { Warnings } from '../client/warnings.ts';
 import { checkRequest } from '../protocol/frame.ts';
+import type { ReleasedJob } from '../protocol/operations/pops.ts';
 import { Op, type RequestOp, type Requests } from '../protocol/operations.ts';
 import type { TestedAttempt } from './test-job-types.ts';
 
@@ -64,6 +65,11 @@ function effectOf({ op, body }: Request): Partial<TestedAttempt> {
     case Op.popChange:
       if (body.begun === false) return { state: 'postponed', delayMs: body.invisibleMs };
       return body.state === 'failed' ? { state: 'retrying', delayMs: body.invisibleMs, reason: body.reason ?? '' } : {};
+    case Op.popRelease: {
+      const { as, invisibleMs: delayMs, reason } = body.jobs[0] as ReleasedJob;
+      if (as !== 'failed') return { state: 'postponed', delayMs };
+      return { state: 'retrying', delayMs, reason: body.reasons[reason] ?? '' };
+    }
     case Op.groupBackOff:
       return { state: 'postponed', delayMs: body.forMs, backOff: 'group' };
     case Op.popBackOff:
