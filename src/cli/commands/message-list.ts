@@ -24,7 +24,11 @@ export function registerList(message: Command, context: Context): void {
     .option('--broker-group <brokerName>', 'with --queue: broker group of the queue')
     .option('--queue <id>', 'only this queue', integer(0, 65_535))
     .option('--from <time>', `only messages stored at or after this time: ${TIME_FORMS}`, timeOption(context, 'past'))
-    .option('--to <time>', 'only messages stored at or before this time; 14:00 means 14:00:00', timeOption(context))
+    .option(
+      '--to <time>',
+      'only messages stored at or before this time; a time without seconds means second 00',
+      timeOption(context),
+    )
     .option('--cursor <text>', 'start of the page, as printed at the end of the previous page (`next` with --json)')
     .action((topic: string, flags: ListFlags) => list(context, topic, flags));
 }
