@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest';
-import { LOWEST_SERVED_LEVEL, NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
 import { trySeed } from '../../sim/run-seeds.ts';
 import { upgradingBrokers } from '../../sim/upgrades.ts';
 import { seedsOr } from '../../tools/seeds/chosen.ts';
@@ -19,8 +18,7 @@ async function upgrade(seed: number): Promise<number> {
 test('a group that is upgraded while replicas die and the network fails: no rule is broken, the level is raised in the middle', async () => {
   let raises = 0;
   for (let seed = 1; seed <= SEEDS; seed++) raises += await upgrade(seed);
-  // There is nothing to raise until this release has a format that the last one lacks.
-  if (NEWEST_FEATURE_LEVEL > LOWEST_SERVED_LEVEL) expect(raises).toBeGreaterThan(MIN_RAISES);
+  expect(raises).toBeGreaterThan(MIN_RAISES);
 }, 300_000);
 
 test.each(seedsOr([]))('an upgrade under faults breaks no rule, seed %i', async (seed) => {

@@ -1,5 +1,4 @@
 import { beforeAll, describe } from 'vitest';
-import { LOWEST_SERVED_LEVEL, NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import { ROOT } from '../tools.ts';
 import { backupAndRestore } from './backup.ts';
 import { heldLevel } from './held-level.ts';
@@ -41,10 +40,7 @@ describe('on Kubernetes', () => {
     sequence('recovery', () => {
       backupAndRestore();
       describe('a bad upgrade', () => badUpgrade(new Site('rollback').use()));
-      // The last release can run today's data until this one has a feature level of its own.
-      describe.runIf(NEWEST_FEATURE_LEVEL > LOWEST_SERVED_LEVEL)('a late rollback', () =>
-        lateRollback(new Site('late-rollback').use()),
-      );
+      describe('a late rollback', () => lateRollback(new Site('late-rollback').use()));
     });
     sequence('installations', () => {
       describe('a first installation with Helm', () => firstRelease(new Site('helm').use()));

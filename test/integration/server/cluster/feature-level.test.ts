@@ -1,7 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { LOWEST_SERVED_LEVEL, NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import { AnnouncedLevels } from '../../../../src/server/cluster/announced-levels.ts';
-import { NEXT_LEVEL } from '../../../tools/support/next-level.ts';
 import { Group } from '../../../unit/replica/loaded-group.ts';
 import { metricValue, TestGroup } from '../../../unit/server/group.ts';
 
@@ -44,14 +43,16 @@ describe('feature level of a group', () => {
       for (const other of [1, 2, 3]) expect(level((await group.get(other, '/metrics')).text)).toBe(LOWEST_SERVED_LEVEL);
       await group.servers.get(id)?.drain();
       await group.servers.get(id)?.stop();
-      group.newestFeatureLevel = NEXT_LEVEL;
+      group.newestFeatureLevel = NEWEST_FEATURE_LEVEL;
       await group.start(id);
       await group.ready();
     }
-    for (const id of [1, 2, 3]) await group.until(id, '/metrics', ({ text }) => level(text) === NEXT_LEVEL);
+    for (const id of [1, 2, 3]) await group.until(id, '/metrics', ({ text }) => level(text) === NEWEST_FEATURE_LEVEL);
     expect(group.lines.filter((line) => line.includes('feature level raised')).map((line) => line.trim())).toEqual([
       expect.stringContaining(`"from":1,"to":${LOWEST_SERVED_LEVEL},"by":"this release serves no lower level"`),
-      expect.stringContaining(`"from":${LOWEST_SERVED_LEVEL},"to":${NEXT_LEVEL},"by":"all members announce it"`),
+      expect.stringContaining(
+        `"from":${LOWEST_SERVED_LEVEL},"to":${NEWEST_FEATURE_LEVEL},"by":"all members announce it"`,
+      ),
     ]);
 
     await group.servers.get(2)?.stop();
@@ -60,13 +61,10 @@ describe('feature level of a group', () => {
       () => group.servers.get(2)?.ended,
       (error: Error) => error,
     );
-    // The format of meta.json stops it first, unless this build has that format.
     expect(end?.message).toMatch(
-      NEWEST_FEATURE_LEVEL < NEXT_LEVEL
-        ? `has format ${NEXT_LEVEL}, but this release reads format ${LOWEST_SERVED_LEVEL}`
-        : new RegExp(
-            `level ${NEXT_LEVEL}, but this release supports only ${LOWEST_SERVED_LEVEL}.*start the newer release`,
-          ),
+      new RegExp(
+        `level ${NEWEST_FEATURE_LEVEL}, but this release supports only ${LOWEST_SERVED_LEVEL}.*start the newer release`,
+      ),
     );
   });
 });
@@ -79,7 +77,7 @@ describe('the lowest level that is served', () => {
     'featureLevelAutoRaise=%s: a leader raises to it with one replica down, which follows when it returns',
     async (featureLevelAutoRaise) => {
       const group = new Group(1, { featureLevelAutoRaise });
-      const start = (id: number) => group.start(id, ALL, { newestFeatureLevel: NEXT_LEVEL });
+      const start = (id: number) => group.start(id, ALL, { newestFeatureLevel: NEWEST_FEATURE_LEVEL });
       for (const id of ALL) start(id);
       while ([...group.servers.values()].filter(({ replica }) => replica !== null).length < 3) await group.pass(1);
       expect(levelsOf(group)).toEqual([1, 1, 1]);
@@ -93,7 +91,7 @@ describe('the lowest level that is served', () => {
 
       start(3);
       await group.pass(20_000);
-      const level = featureLevelAutoRaise === 'on' ? NEXT_LEVEL : LOWEST_SERVED_LEVEL;
+      const level = featureLevelAutoRaise === 'on' ? NEWEST_FEATURE_LEVEL : LOWEST_SERVED_LEVEL;
       expect(levelsOf(group)).toEqual([level, level, level]);
       group.expectIdentical();
     },

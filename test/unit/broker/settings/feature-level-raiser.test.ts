@@ -4,11 +4,10 @@ import { encodeCommand } from '../../../../src/broker/state/commands.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { EntryType } from '../../../../src/replica/types.ts';
 import { BrokerHarness } from '../../../tools/support/fake-broker.ts';
-import { NEXT_LEVEL } from '../../../tools/support/next-level.ts';
 
 /** A ready leader whose group has a replica that has not announced its level. */
 function atLowestLevel(): BrokerHarness {
-  const harness = new BrokerHarness({}, undefined, {}, { newestFeatureLevel: NEXT_LEVEL });
+  const harness = new BrokerHarness({}, undefined, {}, { newestFeatureLevel: NEWEST_FEATURE_LEVEL });
   harness.featureLevel.announcedLevel = () => 0;
   harness.replica.leadReady();
   return harness;
@@ -74,37 +73,37 @@ describe('raising the feature level', () => {
     harness.broker.featureLevelAnnounced();
     harness.replica.settle();
     expect(harness.machine.featureLevel).toBe(LOWEST_SERVED_LEVEL);
-    harness.featureLevel.announcedLevel = () => NEXT_LEVEL;
+    harness.featureLevel.announcedLevel = () => NEWEST_FEATURE_LEVEL;
     harness.broker.featureLevelAnnounced();
     harness.broker.featureLevelAnnounced();
     harness.replica.settle();
-    expect(harness.machine.featureLevel).toBe(NEXT_LEVEL);
+    expect(harness.machine.featureLevel).toBe(NEWEST_FEATURE_LEVEL);
     expect(harness.events.filter((event) => event === 'feature level raised')).toHaveLength(2);
   });
 
   test('a leader looks again by itself', () => {
     const harness = atLowestLevel();
-    harness.featureLevel.announcedLevel = () => NEXT_LEVEL;
+    harness.featureLevel.announcedLevel = () => NEWEST_FEATURE_LEVEL;
     harness.clock.advance(1_000);
     harness.replica.settle();
-    expect(harness.machine.featureLevel).toBe(NEXT_LEVEL);
+    expect(harness.machine.featureLevel).toBe(NEWEST_FEATURE_LEVEL);
   });
 
   test('featureLevelAutoRaise=off: only when asked, not further than all members know, the same again is done', () => {
     const harness = atLowestLevel();
     harness.featureLevel.autoRaise = false;
     const session = harness.session('admin');
-    expect(harness.ask(session, Op.featureLevelRaise, { level: NEXT_LEVEL })).toBe('FEATURE_LEVEL');
+    expect(harness.ask(session, Op.featureLevelRaise, { level: NEWEST_FEATURE_LEVEL })).toBe('FEATURE_LEVEL');
     expect(harness.ask(session, Op.featureLevelRaise, { level: 0 })).toEqual({ featureLevel: LOWEST_SERVED_LEVEL });
-    harness.featureLevel.announcedLevel = () => NEXT_LEVEL;
+    harness.featureLevel.announcedLevel = () => NEWEST_FEATURE_LEVEL;
     harness.clock.advance(10_000);
     harness.replica.settle();
     expect(harness.machine.featureLevel).toBe(LOWEST_SERVED_LEVEL);
-    expect(harness.ask(session, Op.featureLevelRaise, { level: NEXT_LEVEL + 1 })).toBe('FEATURE_LEVEL');
-    for (const level of [0, NEXT_LEVEL, 1]) {
-      expect(harness.ask(session, Op.featureLevelRaise, { level })).toEqual({ featureLevel: NEXT_LEVEL });
+    expect(harness.ask(session, Op.featureLevelRaise, { level: NEWEST_FEATURE_LEVEL + 1 })).toBe('FEATURE_LEVEL');
+    for (const level of [0, NEWEST_FEATURE_LEVEL, 1]) {
+      expect(harness.ask(session, Op.featureLevelRaise, { level })).toEqual({ featureLevel: NEWEST_FEATURE_LEVEL });
     }
-    expect(harness.lastEvents.get('feature level raised')).toMatchObject({ to: NEXT_LEVEL, user: 'admin' });
+    expect(harness.lastEvents.get('feature level raised')).toMatchObject({ to: NEWEST_FEATURE_LEVEL, user: 'admin' });
   });
 
   test('a replica that does not lead refuses to raise', () => {
