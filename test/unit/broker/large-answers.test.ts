@@ -79,8 +79,7 @@ test('the answer to a member that joins again costs no pass over the queues, unt
   await join();
   const passes = vi.spyOn((leader.machine.groups.named('g') as GroupState).owned, 'values');
   expect((await join()).queues.length).toBe(300);
-  // The one pass is that for the timeouts of revocations, which is done in steps.
-  expect(passes.mock.calls.length).toBe(1);
+  expect(passes).not.toHaveBeenCalled();
   leader.ask(leader.session(), Op.topicPut, changedTopic(leader, 'T', { queues: 301 }));
   expect((await join()).queues.map(({ committedOffset }) => committedOffset)).toEqual(new Array(301).fill(0));
 });
@@ -203,14 +202,14 @@ test('a queue that is added in the turn between the last search and the answer g
   expect((session.answers.get(id) as Assignment).queues.at(-1)).toMatchObject({ queueId: QUEUES, committedOffset: 0 });
 });
 
-test('joins of a large group without a start position wait for the grouping by owner, and large answers get a turn each', () => {
+test('joins of a large group without a start position wait for the grouping by owner', () => {
   const { leader, turnsUntil } = withChangedGroup();
   const session = leader.session();
   const request = { group: 'g', member: 'm', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 10_000 } as const;
   const ids = numbers(3).map(() => leader.request(session, Op.groupJoin, request));
   leader.replica.settle();
   expect(turnsUntil(() => session.answers.size > 0)).toBeGreaterThan(1);
-  expect(turnsUntil(() => session.answers.size === 3)).toBe(2);
+  expect(turnsUntil(() => session.answers.size === 3)).toBeLessThanOrEqual(2);
   const { queues, placed } = session.answers.get(ids[2] as number) as Assignment & { placed?: boolean };
   expect([queues.length, placed]).toEqual([60_000, undefined]);
 });

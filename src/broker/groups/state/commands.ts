@@ -130,7 +130,7 @@ export const GROUP_COMMANDS = {
   groupIsolate: command(151, LevelOf.deathCounts, isolationFields),
   /** The owner goes on with other messages, so a later death is not that message's fault. */
   groupIsolationEnd: command(153, LevelOf.isolationEnds, isolationFields),
-  /** The owner did not release the queue in time. The epoch identifies the ownership. */
+  /** The owner did not release the queue in time. Only logs of releases up to 0.8.0 have this command. */
   groupRevokeTimeout: command(9, LevelOf.base, {
     group: text,
     topicId: number,

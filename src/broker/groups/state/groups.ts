@@ -91,9 +91,8 @@ const OK = 0;
 /**
  * Consumer groups: members, owners and offsets, all in the log.
  *
- * A queue gets a new owner only after the old one released it, left, expired, or failed to release it in time. Each
- * ownership has its own epoch, and pulls and commits of an earlier epoch are rejected. So a queue never has two valid
- * owners, even if one hangs.
+ * A queue gets a new owner only after the old one released it, left or expired. Each ownership has its own epoch, and
+ * pulls and commits of an earlier epoch are rejected. So a queue never has two valid owners, even if one hangs.
  */
 export class Groups {
   readonly #topics: Topics;

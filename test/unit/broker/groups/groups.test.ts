@@ -81,21 +81,18 @@ describe('consumer groups', () => {
     expect(broker.machine.groups.named('g')?.offsets.get(65_536 + queueId)).toBe(7);
   });
 
-  test('an owner that does not release is revoked after 10 s, and refused from then on', () => {
+  test('an owner keeps a queue until it releases it or its session ends, and is refused from then on', () => {
     const broker = start();
     const [a, b] = [broker.session(), broker.session()];
     broker.join(a, 'g', 'a@1');
     broker.join(b, 'g', 'b@1');
-    beat(broker, 9_000, [
+    beat(broker, 600_000, [
       [a, 'a@1'],
       [b, 'b@1'],
     ]);
     expect(new Set(owners(broker))).toEqual(new Set(['a@1']));
-    beat(broker, 1_000, [
-      [a, 'a@1'],
-      [b, 'b@1'],
-    ]);
-    expect(owners(broker).filter((owner) => owner === 'b@1')).toHaveLength(3);
+    beat(broker, 9_000, [[b, 'b@1']]);
+    expect(new Set(owners(broker))).toEqual(new Set(['b@1']));
     const late = a.pushes.findLast((push) => (push as Assignment).revoking.length > 0) as Assignment;
     expect(release(broker, a, 'a@1', late, 5)).toBe('NOT_OWNER');
   });
@@ -127,6 +124,7 @@ describe('consumer groups', () => {
     const [a, b] = [broker.session(), broker.session()];
     broker.join(a, 'g', 'a@1');
     broker.join(b, 'g', 'b@1');
+    release(broker, a, 'a@1', broker.join(a, 'g', 'a@1'), 0);
     beat(broker, 30_000, [
       [a, 'a@1'],
       [b, 'b@1'],
@@ -344,6 +342,11 @@ describe('consumer groups', () => {
           24_000,
           [...sessions].map(([name, session]) => [session, name] as [FakeSession, string]),
         );
+        for (const [name, session] of sessions) {
+          if (broker.machine.groups.named('g')?.members.has(name) !== true) continue;
+          const heartbeat = broker.ask(session, Op.groupHeartbeat, { group: 'g', member: name, epoch: 0 });
+          release(broker, session, name, (heartbeat as { assignment: Assignment }).assignment, 1);
+        }
         for (const { owner, target } of broker.machine.groups.named('g')?.owned.values() ?? [])
           expect(owner).toBe(target);
       }),
