@@ -111,6 +111,8 @@ export class ClientCore {
 
   /** Waits for `work`, for `timeoutMs` at most. Clears its timer, which would otherwise keep the process alive. */
   within(work: Promise<unknown>, timeoutMs: number): Promise<void> {
+    if (timeoutMs === Number.POSITIVE_INFINITY) return work.then(() => undefined);
+
     return new Promise((resolve, reject) => {
       const timer = new DeadlineTimer(this.io.clock, timeoutMs, () => resolve());
       work.finally(() => timer.clear()).then(() => resolve(), reject);

@@ -307,7 +307,7 @@ export interface CommonConsumerOptions<T extends TypedTopic = never> {
    */
   readonly retryJitter?: boolean;
   /**
-   * Time limit for a handler, up to 3 h. Default 15 min; 0 = no limit. After it, the attempt has failed and
+   * Time limit for a handler, up to 3 h, which is the default; 0 = no limit. After it, the attempt has failed and
    * context.signal is aborted. A handler that still runs no longer counts towards `concurrency`. In consumer(), it has
    * no effect with `ordered` or broadcasting.
    */
@@ -320,18 +320,18 @@ export interface CommonConsumerOptions<T extends TypedTopic = never> {
   /** Called for each handler call that takes longer than slowHandlerMs. */
   readonly onSlowHandler?: (slow: SlowHandler) => void;
   /**
-   * Called with each message that is acknowledged without an attempt because it has expired (`ttlMs`, `expiresAt`). It
-   * is not awaited.
+   * Called with each message that is acknowledged without an attempt because it has expired (`ttlMs`, `expiresAt`).
+   * Only close() awaits it.
    */
   readonly onExpired?: (message: ReceivedMessage) => void;
   /**
-   * How long close(), or a queue that moves to another member, waits for running handlers. Within that time, a worker's
-   * close() also waits for jobs that a connected leader is sending. Default 5 s.
+   * How long close(), or a queue that moves to another member, waits for running handlers. Default: until they have
+   * ended. After a limit, another consumer gets their messages while they still run.
    */
   readonly releaseTimeoutMs?: number;
   /**
    * Called with errors after which the consumer continues, such as errors of handlers and rejected requests. If an
-   * attempt has failed, the second argument describes it. Default: logs them as warnings.
+   * attempt has failed, the second argument describes it. Default: logs them as warnings. Only close() awaits it.
    */
   readonly onError?: ErrorListener<DataOf<T>> | ErrorReporter;
 }
@@ -340,9 +340,9 @@ export const COMMON_CONSUMER_DEFAULTS = {
   concurrency: 20,
   ordered: false,
   maxMessagesPerSecond: 0,
-  consumeTimeoutMs: 15 * 60_000,
+  consumeTimeoutMs: 3 * 3_600_000,
   slowHandlerMs: 1_000,
-  releaseTimeoutMs: 5_000,
+  releaseTimeoutMs: Number.POSITIVE_INFINITY,
 } as const;
 
 /**
@@ -365,7 +365,7 @@ export interface ConsumerOptions<T extends TypedTopic = never> extends CommonCon
   readonly onAssigned?: (queues: readonly MessageQueue[]) => unknown;
   /**
    * Called with queues that this consumer gives up, also at close(), after their handlers. Their next owner waits for
-   * it, within releaseTimeoutMs. With `isLost`, it is too late for that: another consumer may have them already.
+   * it. With `isLost`, it is too late for that: another consumer may have them already.
    */
   readonly onRevoked?: (queues: readonly MessageQueue[], how: { readonly isLost: boolean }) => unknown;
   /** RocketMQ's name for batchSize. */

@@ -28,6 +28,7 @@ import { repeatedKeys } from './features/repeated-keys.ts';
 import { replies } from './features/replies.ts';
 import { retries } from './features/retries.ts';
 import { schedules } from './features/schedules.ts';
+import { slowJobs } from './features/slow-jobs.ts';
 import { tenants } from './features/tenants.ts';
 import { uniqueKeys } from './features/unique-keys.ts';
 import { urgency } from './features/urgency.ts';
@@ -63,6 +64,7 @@ export const FEATURES: readonly Feature[] = [
   replies,
   retries,
   schedules,
+  slowJobs,
   tenants,
   uniqueKeys,
   urgency,

@@ -35,6 +35,7 @@ const KINDS = {
   // With one job at a time in each broker group, handlers begin in the order in which that group delivers.
   notices: { priorities: 4, limit: (brokerGroups) => ({ concurrency: brokerGroups }) },
   newsletters: { priorities: 2, limit: () => NEWSLETTER_RATE },
+  renders: { work: { ordered: 'key' } },
   reports: {},
   // A worker with one handler is often busy when another broker group delivers, and then returns the job.
   texts: { work: { concurrency: 1 }, limit: () => ({ perKey: KEY_RATE }) },

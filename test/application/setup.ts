@@ -1,5 +1,5 @@
 import type { DatabaseSync } from 'node:sqlite';
-import type { LedgerClient, ProducerOptions, WorkOptions } from '../../src/index.ts';
+import type { LedgerClient, ProducerOptions } from '../../src/index.ts';
 import type { Clock } from '../../src/io/clock.ts';
 import type { User } from './definitions.ts';
 import type { Journal } from './journal.ts';
@@ -14,10 +14,7 @@ export interface Setup {
    */
   readonly flags: { add(name: string): void; delete(name: string): void; has(name: string): boolean };
   /** For real processes, which may have to wait for a core. Simulated ones have the defaults. */
-  readonly timeouts?: {
-    readonly producer: Pick<ProducerOptions, 'deliveryTimeoutMs'>;
-    readonly worker: Pick<WorkOptions, 'releaseTimeoutMs'>;
-  };
+  readonly timeouts?: { readonly producer: Pick<ProducerOptions, 'deliveryTimeoutMs'> };
   /** A monotonic time that is the same in all processes. */
   nowMs(): number;
   connect(user: User): LedgerClient;

@@ -34,7 +34,7 @@ export class Worker {
     if (tags.length === 0) return;
 
     const queue = this.client.jobs(topic);
-    const options = { ...work, ...this.setup.timeouts?.worker, onError: this.journal.errorsOf(name) };
+    const options = { ...work, onError: this.journal.errorsOf(name) };
     if (work?.batchSize === undefined)
       await queue.work(Object.fromEntries(tags.map((tag) => [tag, this.#handleOne])), options);
     else await queue.work({ ...options, batchHandler: this.#handleBatch });

@@ -6,7 +6,7 @@ import type { MessageQueue } from '../message-queue.ts';
 import type { CommonConsumerOptions, ConsumerOptions } from '../options.ts';
 import { TOPIC } from '../typed/typed-topic.ts';
 import type { AllocateMessageQueueStrategy, Subscription } from '../types.ts';
-import { backgroundFunction, backgroundMethods } from './background-fields.ts';
+import { backgroundMethods } from './background-fields.ts';
 import {
   amount,
   callable,
@@ -94,10 +94,10 @@ export const COMMON_CONSUMER_FIELDS: Readonly<Record<keyof CommonConsumerOptions
   retryJitter: flag,
   consumeTimeoutMs: milliseconds(0, MAX_CONSUME_TIMEOUT_MS),
   slowHandlerMs: milliseconds(0),
-  onSlowHandler: backgroundFunction(),
-  onExpired: backgroundFunction(),
-  releaseTimeoutMs: milliseconds(0),
-  onError: backgroundFunction(),
+  onSlowHandler: callable(),
+  onExpired: callable(),
+  releaseTimeoutMs: orEndless(milliseconds(0)),
+  onError: callable(),
 };
 
 /** Names of the common options in other clients. */

@@ -78,7 +78,7 @@ export interface PopConsumerOptions<T extends TypedTopic = never> extends Omit<C
   /** How long the first job of a batch waits for more, up to 1 min. Default 100 ms. */
   readonly batchWaitMs?: number;
   /**
-   * true: close() aborts `context.signal` at once. false: only when releaseTimeoutMs has ended. Default: false for
+   * true: close() aborts `context.signal` at once. false: only after a releaseTimeoutMs. Default: false for
    * work(), otherwise true.
    */
   readonly abortsAtClose?: boolean;

@@ -7,7 +7,7 @@ import type { Stage } from '../stage.ts';
 /** More failures than a job without order survives. */
 const OUTAGE = 18;
 
-async function finishInOrder<Data extends object>(stage: Stage<Data>, jobs: readonly Job[]): Promise<void> {
+export async function finishInOrder<Data extends object>(stage: Stage<Data>, jobs: readonly Job[]): Promise<void> {
   await stage.untilRun('finished', ...jobs);
   for (const ofKey of Map.groupBy(jobs, ({ key }) => key).values()) {
     const places = runsOf(ofKey).map(({ job }) => ofKey.indexOf(job));
@@ -18,7 +18,7 @@ async function finishInOrder<Data extends object>(stage: Stage<Data>, jobs: read
   }
 }
 
-function assertKeysRunAlone(jobs: readonly Job[]): void {
+export function assertKeysRunAlone(jobs: readonly Job[]): void {
   for (const [key, ofKey] of Map.groupBy(jobs, ({ key }) => key))
     if (key !== undefined) assert.ok(mostAtOnce(ofKey) <= 1, `jobs of ${key} ran at the same time`);
 }

@@ -5,6 +5,7 @@ import type { Site } from '../../../src/standby/operating/survey.ts';
 import { planned, rejoined } from '../../sim/standby/scenarios.ts';
 import type { Incident } from '../director.ts';
 import { BROKER_GROUPS } from '../queues.ts';
+import { SLOW_MS, SLOW_READERS } from '../stalls.ts';
 import type { Rewind } from '../streams/audits.ts';
 import { type Scene, untilWhole } from './scene.ts';
 
@@ -33,9 +34,17 @@ export function outages(scene: Scene): Halves {
   return [incidents.slice(0, 4), incidents.slice(4)];
 }
 
-export const deployment = ({ workers }: Scene): Incident => ({
+/** Slow handlers of streams meet both of its rebalances: that for the new worker, and that for the old one. */
+export const deployment = ({ application, workers }: Scene): Incident => ({
   title: 'a worker is deployed',
-  happen: () => workers.deploy(),
+  async happen() {
+    const { flags } = application.setup;
+    flags.add(SLOW_READERS);
+    await application.sleep(2_000);
+    flags.delete(SLOW_READERS);
+    // The next incident may repeat what is uncommitted, so it waits for the handlers of the other workers, too.
+    await Promise.all([workers.deploy(), application.sleep(SLOW_MS)]);
+  },
 });
 
 export const killedLeader = (scene: Scene, brokerName: string): Incident => ({

@@ -1,8 +1,9 @@
 /** The consumers of the stream of orders. Each reader must get every event. */
 import type { ConsumerOptions, MessageQueue, ReceivedMessage } from '../../../src/index.ts';
+import { sleep } from '../../../src/io/waits.ts';
 import { sorted, spoil } from '../habits.ts';
 import type { Outcome } from '../journal.ts';
-import { stallOf } from '../stalls.ts';
+import { SLOW_MS, SLOW_READERS, stallOf } from '../stalls.ts';
 import type { Worker } from '../worker.ts';
 
 export const ORDERS = 'orders';
@@ -147,10 +148,11 @@ async function handle(worker: Worker, reader: Reader, message: ReceivedMessage, 
   const end = begin(worker, reader, message, token);
   await worker.takeAMoment();
 
-  const { flags } = worker.setup;
+  const { clock, flags } = worker.setup;
+  if (flags.has(SLOW_READERS)) await sleep(clock, SLOW_MS);
+
   const hasFailed = `${id}.${reader.name}`;
   const retries = reader.kind !== 'loop';
-  // A handler that hung instead would lose its queue in a rebalance.
   const isStalled = reader.kind === 'ordered' && flags.has(stallOf(orderingKey));
   if (!isStalled && (!failsOnce || !retries || flags.has(hasFailed))) return end('finished');
   flags.add(hasFailed);

@@ -15,7 +15,7 @@ export class RealSetup implements Setup {
   readonly journal: JournalFile;
   readonly clock = nodeIo().clock;
   /** The worker's is what the guide gives for a grace period of two minutes. */
-  readonly timeouts = { producer: { deliveryTimeoutMs: PATIENCE_MS }, worker: { releaseTimeoutMs: 40_000 } };
+  readonly timeouts = { producer: { deliveryTimeoutMs: PATIENCE_MS } };
   readonly flags = {
     add: (name: string) => writeFileSync(this.path(`flags/${name}`), ''),
     delete: (name: string) => rmSync(this.path(`flags/${name}`), { force: true }),

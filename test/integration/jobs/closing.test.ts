@@ -48,7 +48,7 @@ test.each([100, 400, 2_000])(
     }),
 );
 
-test('close() waits for a frozen leader only for releaseTimeoutMs', () =>
+test('close() waits for a frozen leader only for 5 s', () =>
   simulate(1, ['a'], async (cluster) => {
     const { timeToClose } = await slowWorker(cluster, 600_000);
     expect(await timeToClose()).toBeLessThan(5_500);

@@ -63,7 +63,7 @@ describe('a deployment', () => {
         return call(cluster, 600_000, context.signal);
       };
       await mails.add('export');
-      const worker = await mails.work(handler, { maxAttempts: 1 });
+      const worker = await mails.work(handler, { maxAttempts: 1, releaseTimeoutMs: 5_000 });
       await cluster.sleep(1_000);
       const closed = worker.close();
       await cluster.sleep(4_000);

@@ -199,7 +199,8 @@ describe('consumer', () => {
   test('a queue that is revoked again after it had stayed has its whole time for the handlers again', async () => {
     const { group, produce, consumer } = await setup(assignment(1, 0));
     const done: (() => void)[] = [];
-    await consumer({ handler: () => new Promise<void>((resolve) => done.push(resolve)), concurrency: 2 });
+    const handler = () => new Promise<void>((resolve) => done.push(resolve));
+    await consumer({ handler, concurrency: 2, releaseTimeoutMs: 5_000 });
     await produce(['m0', 'm1', 'm2', 'm3']);
     const releases = (): number => group.requests.filter(({ op }) => op === Op.groupRelease).length;
     group.assign(assignment(2, 0, true));

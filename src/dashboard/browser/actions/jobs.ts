@@ -166,7 +166,7 @@ function EndDialog({ job, ...props }: OneJob & Pick<ListDialogProps, 'onClose'>)
     h(
       'p',
       null,
-      'Such a handler keeps its slot until consumeTimeoutMs, by default 15 minutes. To free it sooner, restart the worker.',
+      'Such a handler keeps its slot until consumeTimeoutMs, by default 3 hours. To free it sooner, restart the worker.',
     ),
     factsOf(job),
     h(Failed, { error }),

@@ -17,7 +17,12 @@ const KINDS: Readonly<Record<string, (client: LedgerClient) => Closable>> = {
   concurrent: (client) => client.consumer({ ...plain, handler: () => {} }),
   'concurrent, failing': (client) => client.consumer({ ...plain, handler: fails }),
   'concurrent, hanging': (client) =>
-    client.consumer({ ...plain, handler: () => new Promise(() => {}), consumeTimeoutMs: 60_000 }),
+    client.consumer({
+      ...plain,
+      handler: () => new Promise(() => {}),
+      consumeTimeoutMs: 60_000,
+      releaseTimeoutMs: 5_000,
+    }),
   'concurrent, throttled': (client) => client.consumer({ ...plain, handler: () => {}, maxMessagesPerSecond: 1 }),
   orderly: (client) => client.consumer({ ...plain, ordered: true, handler: fails }),
   broadcasting: (client) =>
