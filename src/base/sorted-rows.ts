@@ -89,10 +89,17 @@ export class SortedRows {
 
   /** Number of rows with smaller keys, without a step for each. */
   countBelow(key: number): number {
-    const index = this.#pageOf(key);
-    const page = this.#pages[index];
-    let numbers = page === undefined ? 0 : this.#firstFrom(page, key);
-    for (let before = 0; before < index; before++) numbers += (this.#pages[before] as Page).length;
+    return this.countBetween(Number.NEGATIVE_INFINITY, key);
+  }
+
+  /** Number of rows with keys from `from` to before `to`, without a step for each. */
+  countBetween(from: number, to: number): number {
+    if (from >= to || this.#pages.length === 0) return 0;
+
+    const first = this.#pageOf(from);
+    const last = this.#pageOf(to);
+    let numbers = this.#firstFrom(this.#pages[last] as Page, to) - this.#firstFrom(this.#pages[first] as Page, from);
+    for (let index = first; index < last; index++) numbers += (this.#pages[index] as Page).length;
     return numbers / this.#columns;
   }
 

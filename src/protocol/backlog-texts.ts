@@ -14,7 +14,7 @@ import type { LostResults } from './operations/retentions.ts';
 /** Names a backlog, and the ways to end it. */
 export function backlogText({ group, topic, messages, pinsDisk, oldJob, stopsWorkers }: OldBacklog, shift = 0): string {
   if (topic === DLQ_TOPIC_PREFIX + group)
-    return `consumer group ${group} has ${counted(messages, 'dead letter')}. Replay or export them, then run \`ledgermq dlq purge ${group}\``;
+    return `consumer group ${group} has ${counted(messages, 'dead letter')}. Retry them with \`ledgermq dlq retry ${group} --all\`, or delete them with \`ledgermq dlq purge ${group}\``;
   const skip = `skip them (\`ledgermq group skip ${group} --topic ${topic}\`)`;
   if (stopsWorkers === true)
     return `consumer group ${group} has not finished ${counted(messages, 'message')} of ${topic}, and its workers cannot go on: their results, progress and acknowledgements need space, and the reserve is used up. Enlarge the disks, or remove other files from them. If the jobs may be lost, ${skip}`;
@@ -36,6 +36,12 @@ const CAUSES: Readonly<Record<DropCause, string>> = {
   disk: 'the disks were nearly full. Add space; with the backlog policy keep and without retentionDiskPercent, sends are refused instead',
 };
 
+const LETTER_CAUSES: Readonly<Record<DropCause, string>> = {
+  age: 'they were older than deadLetterHours, or than retentionHours with the backlog policy drop',
+  size: 'the log had reached retentionBytes',
+  disk: 'the disks were nearly full, and deadLetterHours, retentionDiskPercent or the backlog policy drop allowed it',
+};
+
 /** The ways to end the state of an unread topic; without a full stop. */
 export const unreadRemedy = (topic: string): string =>
   `Start a consumer, or keep them all for workers with \`ledgermq topic create ${topic} --workers\`. If no group needs them, run \`ledgermq retention backlog drop --topic ${topic}\``;
@@ -46,6 +52,8 @@ export function dropText({ group, topic, messages, logTimeMs, cause }: DroppedMe
     return `retention deleted ${counted(messages, 'message')} of ${topic}, which no consumer has read yet, last at ${time}: the quota of unread topics or the disks had no room for them. ${unreadRemedy(topic)}`;
   if (group === EXTENDED_RETENTION)
     return `retention deleted ${counted(messages, 'message')} of ${topic} before the end of their longer retention, last at ${time}: the disks had no room for them, or the broker group had reached its limit of kept runs. Add space or a broker group, or lower the sizes that \`ledgermq retention list\` shows`;
+  if (topic === DLQ_TOPIC_PREFIX + group)
+    return `retention deleted ${counted(messages, 'dead letter')} of consumer group ${group}, last at ${time}: ${LETTER_CAUSES[cause]}`;
   return `retention deleted ${counted(messages, 'message')} of ${topic} that consumer group ${group} had not finished, last at ${time}: ${CAUSES[cause]}`;
 }
 

@@ -8,7 +8,7 @@ import { problemsText } from '../output/problems-text.ts';
 
 export function registerCheck(cluster: Command, context: Context): void {
   const description = [
-    'Looks for problems, like the overview of the dashboard: leaders, replicas, shared machines and zones, disks, refused and slow sends, quotas, transactions, filters, workers that do not acknowledge, job queues and streams in trouble, lag, old backlogs, topics that no group reads or that were created twice, messages and results lost to retention, and dead letters.',
+    'Looks for problems, like the overview of the dashboard: leaders, replicas, shared machines and zones, disks, refused and slow sends, quotas, transactions, filters, workers that do not acknowledge, job queues and streams in trouble, lag, old backlogs, topics that no group reads or that were created twice, messages and results lost to retention, and dead letters that are new or older than a week.',
     'It also compares the quotas, retentions and group controls of the broker groups.',
     'The exit code is 1 if there is a problem.',
   ];

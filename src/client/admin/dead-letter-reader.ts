@@ -3,6 +3,7 @@ import { dlqTopicOf } from '../../protocol/names.ts';
 import { MAX_LISTED_JOBS } from '../../protocol/operations/job-lists.ts';
 import { Op, type ResponseBody } from '../../protocol/operations.ts';
 import { ReceivedBatch, type ReceivedMessage } from '../message.ts';
+import { countGapsFrom } from './backlog.ts';
 import type { DeadLetter, DeadLetterPlace } from './dead-letter.ts';
 import type { GroupPort } from './group-port.ts';
 import { BULK_PAGE, oldestFirst } from './letter-pages.ts';
@@ -21,6 +22,8 @@ interface Notes {
    * untouched.
    */
   readonly deletedBefore: number;
+  /** The same has happened to some later letters, which have become gaps. They must be pulled again. */
+  readonly isOutdated?: boolean;
 }
 
 interface Pulled {
@@ -63,7 +66,7 @@ export class DeadLetterReader {
     yield* oldestFirst((await this.allRanges()).map((range) => this.#perhapsDeadIn(range, reading)));
   }
 
-  /** Retried letters stay for weeks, so a few dead ones can lie among very many. Only their pages are read then. */
+  /** Retried letters stay for days, so a few dead ones can lie among very many. Only their pages are read then. */
   async *#perhapsDeadIn(
     { brokerName, offset, end }: DeadLetterPlace & { readonly end: number },
     reading: Reading,
@@ -144,6 +147,23 @@ export class DeadLetterReader {
     return (await this.#port.ask(brokerName, Op.queueRange, request)).offset ?? offset;
   }
 
+  /**
+   * Goes back from `end` over most of a gap. All letters that were retried since an old one died can be one gap.
+   * @param first offset of the broker group's first letter
+   */
+  async backOverGap(brokerName: string, first: number, end: number): Promise<number> {
+    const queue = { topic: dlqTopicOf(this.#group), brokerName, queueId: 0 };
+    const deletedLater = await countGapsFrom(this.#port, queue, end);
+
+    let reached = end;
+    for (let length = PAGE_DEAD_LETTERS; end - length >= first; length *= 2) {
+      const deleted = (await countGapsFrom(this.#port, queue, end - length)) - deletedLater;
+      if (deleted !== length) break;
+      reached = end - length;
+    }
+    return reached;
+  }
+
   async at(place: DeadLetterPlace): Promise<DeadLetter | null> {
     const { offset: first, end } = await this.range(place.brokerName);
     const offset = await this.shifted(place, first);
@@ -174,7 +194,8 @@ export class DeadLetterReader {
     for (let offset = from, end = to; offset < end;) {
       const { messages, isWhole, minOffset, nextOffset } = await this.#pull(brokerName, offset, pageSize);
       end = await this.shifted({ brokerName, offset: end }, minOffset);
-      const { marks, reasons, deletedBefore } = await this.#marks(brokerName, messages, isOnlyCopied);
+      const { marks, reasons, deletedBefore, isOutdated } = await this.#marks(brokerName, messages, isOnlyCopied);
+      if (isOutdated === true) continue;
 
       const letters: DeadLetter[] = [];
       for (const message of messages) {
@@ -222,11 +243,13 @@ export class DeadLetterReader {
       to: last.offset + 1,
       ...(withoutReasons && { withoutReasons }),
     };
-    const { marks, reasons = [], deletedBefore = 0 } = await this.#port.ask(brokerName, Op.deadLetterMarks, request);
+    const answer = await this.#port.ask(brokerName, Op.deadLetterMarks, request);
+    const { marks, reasons = [], deletedBefore = 0, stored = messages.length } = answer;
     return {
       marks: new Map(marks.map((mark) => [mark.offset, mark])),
       reasons: new Map(reasons.map((reason) => [reason.offset, reason])),
       deletedBefore,
+      isOutdated: stored < messages.length,
     };
   }
 }

@@ -1,3 +1,4 @@
+import { removalOf } from '../../client/admin/dead-letters.ts';
 import { errorCodeOf, LedgerError } from '../../protocol/errors.ts';
 import { MAX_SENT_BACK } from '../../protocol/operations/retries.ts';
 import { Op } from '../../protocol/operations.ts';
@@ -17,10 +18,8 @@ export async function previewRemoveDead(
 ): Promise<Actions['previewRemoveDead']['answer']> {
   const found = await findDeadLetters(sources, group, filter, { ...STEP, cursor: cursor ?? null });
   checkCounted(found.failed);
-  const letters = found.letters.flatMap(({ brokerName, offset, replays }) =>
-    replays > 0 ? [] : { brokerName, offset },
-  );
-  return { letters, replayed: found.letters.length - letters.length, next: found.next };
+  const letters = found.letters.map(({ brokerName, offset, replays }) => ({ brokerName, offset, replays }));
+  return { letters, next: found.next };
 }
 
 export async function removeDead(
@@ -34,8 +33,8 @@ export async function removeDead(
 
   const port = actionPort(cluster);
   const { failed } = await port.only(byGroup.keys()).each(async (brokerName) => {
-    const offsets = byGroup.get(brokerName)?.map(({ offset }) => offset) ?? [];
-    const { errors } = await port.ask(brokerName, Op.deadLetterRemove, { group, offsets });
+    const request = removalOf(group, byGroup.get(brokerName) ?? []);
+    const { errors } = await port.ask(brokerName, Op.deadLetterRemove, request);
     removed += errors.filter((error) => error === 0).length;
     const refusal = errors.find((error) => error !== 0 && errorCodeOf(error) !== 'MESSAGE_NOT_FOUND');
     const remedy = `\`ledgermq dlq purge ${group}\` deletes all of them`;

@@ -281,14 +281,14 @@ export interface Actions {
     readonly request: JobQueue & { readonly state: RemovableState; readonly jobs: readonly ListedPlace[] };
     readonly answer: RemovalResult;
   };
-  /** Finds the dead letters of a list, for `removeDead`. Those that were `replayed` cannot be removed. */
+  /** Finds the dead letters of a list, for `removeDead`. */
   readonly previewRemoveDead: SearchStep<
     { readonly group: string; readonly filter: DeadLetterFilter },
-    { readonly letters: readonly DeadLetterAddress[]; readonly replayed: number }
+    { readonly letters: readonly DeadLetterChoice[] }
   >;
-  /** Safe to repeat. */
+  /** Safe to repeat. A letter that is given without replays stays if it was replayed since. */
   readonly removeDead: {
-    readonly request: { readonly group: string; readonly letters: readonly DeadLetterAddress[] };
+    readonly request: { readonly group: string; readonly letters: readonly DeadLetterChoice[] };
     readonly answer: RemovalResult;
   };
   /** Replaces all settings of the group. */

@@ -1,9 +1,11 @@
 import { backlogText, dropText, unreadRemedy } from '../../protocol/backlog-texts.ts';
+import { dlqTopicOf } from '../../protocol/names.ts';
 import {
   ALL_TOPICS,
   type BacklogPolicy,
   type BacklogStatus,
   EXTENDED_RETENTION,
+  type OldBacklog,
   UNREAD,
 } from '../../protocol/operations/backlogs.ts';
 import type { ClusterDiagnosis } from './diagnosis.ts';
@@ -12,6 +14,7 @@ import type { Finding } from './finding.ts';
 type Diagnosed = Pick<ClusterDiagnosis, 'retention'>;
 
 const HOUR_MS = 3_600_000;
+const DAY_MS = 24 * HOUR_MS;
 const MAX_NAMED_TOPICS = 10;
 
 const statusesOf = ({ retention }: Diagnosed): (BacklogStatus & { readonly brokerName: string })[] =>
@@ -20,8 +23,11 @@ const statusesOf = ({ retention }: Diagnosed): (BacklogStatus & { readonly broke
 export const policyOf = (status: BacklogStatus | undefined, topic: string): BacklogPolicy =>
   status?.policies.find((each) => each.topic === topic)?.policy ?? status?.general ?? 'drop';
 
+const areOldLetters = ({ group, topic, pinsDisk }: OldBacklog): boolean => topic === dlqTopicOf(group) && !pinsDisk;
+
 /**
- * Recent drops, and backlogs that are old or fill the disks. A consumer group has at most one finding of either sort.
+ * Recent drops, backlogs that are old or fill the disks, and old dead letters. A consumer group has at most one finding
+ * of each sort.
  */
 export function backlogFindings(diagnosis: Diagnosed): Finding[] {
   const statuses = statusesOf(diagnosis);
@@ -45,7 +51,8 @@ export function backlogFindings(diagnosis: Diagnosed): Finding[] {
     return { ...subject, severity: 'bad', kind: 'messagesDropped', title: 'Messages lost', remedy, seenAtMs };
   });
   const backlogs = statuses.flatMap(({ old, brokerName }) => old.map((backlog) => ({ ...backlog, brokerName })));
-  const old = [...Map.groupBy(backlogs, ({ group }) => group)].map(([group, own]): Finding => {
+  const unfinished = backlogs.filter((backlog) => !areOldLetters(backlog));
+  const old = [...Map.groupBy(unfinished, ({ group }) => group)].map(([group, own]): Finding => {
     const worst = own.find(({ pinsDisk }) => pinsDisk) ?? own.reduce((a, b) => (b.ageMs > a.ageMs ? b : a));
     const { brokerName, pinsDisk, ageMs } = worst;
     if (pinsDisk) {
@@ -63,7 +70,24 @@ export function backlogFindings(diagnosis: Diagnosed): Finding[] {
     ...old.filter(({ severity }) => severity === 'bad'),
     ...dropped,
     ...old.filter(({ severity }) => severity !== 'bad'),
+    ...oldLetterFindings(backlogs.filter(areOldLetters)),
   ];
+}
+
+function oldLetterFindings(letters: readonly OldBacklog[]): Finding[] {
+  return [...Map.groupBy(letters, ({ group }) => group)].map(([group, own]): Finding => {
+    const oldest = own.reduce((a, b) => (b.ageMs > a.ageMs ? b : a));
+    const messages = own.reduce((sum, each) => sum + each.messages, 0);
+    return {
+      kind: 'deadLettersOld',
+      severity: 'warning',
+      title: 'Old dead letters',
+      object: group,
+      link: { page: 'deadLetters', name: group },
+      remedy: `The oldest has waited for ${Math.floor(oldest.ageMs / DAY_MS)} days: ${backlogText({ ...oldest, messages })}.`,
+      forMs: oldest.ageMs,
+    };
+  });
 }
 
 /** Broker groups whose retention cannot free the disks. A backlog that is known by name has its own finding. */

@@ -48,7 +48,7 @@ const oldBacklog = map({
   /** The backlogs of its broker group are too large to be relocated, so finished messages stay on the disks, too. */
   pinsLog: optional(bool),
 });
-/** A kept backlog that is older than the retention, or pins the disks. */
+/** A kept backlog that is older than the retention, or pins the disks. Dead letters are old after a week. */
 export type OldBacklog = Value<typeof oldBacklog>;
 
 const policyFields = {

@@ -702,7 +702,7 @@ export const ACTION_ANSWERS: { readonly [A in keyof Actions]: Actions[A]['answer
     next: null,
   },
   removeJobs: { removed: 190, failed: [] },
-  previewRemoveDead: { letters: [{ brokerName: 'a', offset: 100 }], replayed: 1, next: null },
+  previewRemoveDead: { letters: [{ brokerName: 'a', offset: 100, replays: 0 }], next: null },
   removeDead: { removed: 1, failed: [] },
   cancelDelayed: { message: 'The message will not be delivered.' },
   setGroupSettings: { message: 'The settings of billing are saved.' },

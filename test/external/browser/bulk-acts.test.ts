@@ -114,7 +114,7 @@ test('dead letters are exported and removed by topic, tag, error and selection',
   await expectRows('job-3', 'job-5');
 });
 
-test('a replayed dead letter is listed, and the dialog says that it stays', PATIENT, async () => {
+test('a replayed dead letter is listed on request, and can be removed', PATIENT, async () => {
   await run('pushes', 'pushes', 'pod', true, [
     ['job-1', 'a', 'gone'],
     ['job-2', 'a', 'gone'],
@@ -123,9 +123,8 @@ test('a replayed dead letter is listed, and the dialog says that it stays', PATI
   await letters.replayAll({ filter: ({ message }) => message.keys.includes('job-1') });
   await page.goto(`${origin}/#/dead-letters/pushes?replayed=true`);
   await press('Remove all…');
-  await page.getByText('1 dead letter was replayed, and stays').waitFor();
-  await press('Remove 1 dead letter');
-  await expectRows('job-1');
+  await press('Remove 2 dead letters');
+  await page.getByText('There are no dead letters').waitFor();
 });
 
 test(

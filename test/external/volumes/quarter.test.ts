@@ -136,14 +136,14 @@ test('a quarter of a year: nothing is lost, and full disks are freed by commands
   expect(await consumeForeign(0)).toEqual([['first'], ['first']]);
   for (const topic of ['taxes', 'audits']) await company.send(topic, 1, 'kept');
 
-  for (const days of [31, 31, 29]) {
+  for (const [month, days] of [31, 31, 29].entries()) {
     await company.send('salaries', 20);
     await company.work('popConsumer', 'payroll', 'salaries');
     await company.send('payments', 30);
     await company.send('scans', 2);
     await company.send('orders', 2, 'bad');
     await company.pass(days);
-    expect(await letters()).toBe(days > 30 ? 0 : 2);
+    expect(await letters()).toBe(2 * (month + 1));
   }
   await company.finds('Old backlog: forgotten');
 
@@ -174,6 +174,6 @@ test('a quarter of a year: nothing is lost, and full disks are freed by commands
     () => company.missing('payments') + company.missing('orders') === 0,
   );
   expect(await consumeForeign(1)).toEqual([['kept'], ['kept']]);
-  expect([await letters(), (await admin.drops()).drops, cluster.pids]).toEqual([2, [], pids]);
+  expect([await letters(), (await admin.drops()).drops, cluster.pids]).toEqual([6, [], pids]);
   expect(await company.cli('verify')).toMatchObject({ exit: 0 });
 });

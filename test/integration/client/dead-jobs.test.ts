@@ -40,11 +40,17 @@ describe('dead jobs, with users and TLS', SLOW, () => {
       stdout: expect.stringMatching(/KEY_TAKEN.*\n.* retried\n1 retried\n$/),
       stderr: expect.stringContaining(newer.msgId),
     });
-    expect((await dlq('remove', '--all')).stdout).toMatch(/ removed\n1 removed\n$/);
+    expect((await dlq('remove', '--all', '--not-replayed')).stdout).toMatch(/ removed\n1 removed\n$/);
     expect(JSON.parse((await dlq('list', '--json')).stdout).letters).toMatchObject([
       { body: 'a', replays: 1 },
       { body: 'd', replays: 1 },
     ]);
+
+    // A retried letter is removed without its job.
+    expect((await dlq('remove', a)).stdout).toMatch(/ removed\n$/);
+    expect((await dlq('remove', '--all')).stdout).toMatch(/ removed\n1 removed\n$/);
+    expect(JSON.parse((await dlq('list', '--json')).stdout).letters).toEqual([]);
+    expect(await queue.state(a)).toMatchObject({ state: 'waiting' });
     expect((await broker.client.admin().backlog('mails', 'mails')).lag).toBe(3);
   });
 

@@ -128,8 +128,7 @@ function countedCommand(state: BrokerStateMachine, { type, body }: AppliedEntry)
 }
 
 /**
- * A group claims the topics in which it has an offset, its retries, and its dead letters: no run lasts until these are
- * old.
+ * A group claims the topics in which it has an offset, its retries, and its dead letters.
  */
 function claimsIn(state: BrokerStateMachine): Claim[] {
   const { drops, groups, topics } = state;

@@ -18,6 +18,7 @@ export async function* deadJobs(scope: Scope, after: ListPlace): AsyncGenerator<
   let end = Math.min(queue.nextOffset, -(after[1] ?? Number.NEGATIVE_INFINITY));
   for (; end > queue.minOffset && unseen > 0; end -= PER_PART) {
     if (context.scheduler.shouldYield()) await context.scheduler.pause('request');
+    end = queue.gaps.skipBack(end - 1) + 1;
     const part: (Candidate | Pick<Candidate, 'place'>)[] = [];
     for (let offset = Math.max(queue.minOffset, end - PER_PART); offset < end; offset++) {
       if (!retries.isDead(group, offset)) continue;

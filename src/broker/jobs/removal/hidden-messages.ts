@@ -32,9 +32,11 @@ function endedTimers({ timers }: BrokerStateMachine, { topic, queueId }: QueueSt
   };
 }
 
-function removedLetters({ retries }: BrokerStateMachine, { topic }: QueueState): HiddenMessages | undefined {
+/** A gap may have lost the mark of its letter. */
+function removedLetters({ retries }: BrokerStateMachine, { topic, gaps }: QueueState): HiddenMessages | undefined {
   const group = topic.name.slice(DLQ_TOPIC_PREFIX.length);
-  return retries.countSettled(group) === 0 ? undefined : byOffset((offset) => retries.isRemoved(group, offset));
+  if (gaps.length === 0 && retries.countSettled(group) === 0) return undefined;
+  return byOffset((offset) => gaps.has(offset) || retries.isRemoved(group, offset));
 }
 
 /**

@@ -37,10 +37,12 @@ export const SETTINGS = {
   diskThresholds: { initial: 0, min: 0, max: 1, level: LevelOf.diskThresholds },
   /** Index in POLICY_SETTINGS (retention/backlog/state/policies.ts). */
   backlogPolicy: { initial: 0, min: 0, max: 2, level: LevelOf.keptBacklogs },
-  /** Dead letters are kept like a backlog for this long, ms of log time. */
+  /** Dead letters are kept like a backlog for this long, ms of log time. From level 15 on, only if `deadLetterIsSet`. */
   deadLetterMs: { initial: 30 * 24 * 3_600_000, min: 1, max: Number.MAX_SAFE_INTEGER, level: LevelOf.keptBacklogs },
   /** 1: an operator has set `groupIdleMs`, so it also deletes groups of topics whose backlog is kept. */
   groupIdleIsSet: { initial: 0, min: 0, max: 1, level: LevelOf.keptBacklogs },
+  /** 1: an operator has set `deadLetterMs`. */
+  deadLetterIsSet: { initial: 0, min: 0, max: 1, level: LevelOf.lastingLetters },
 } as const satisfies Record<string, Setting>;
 export type SettingName = keyof typeof SETTINGS;
 

@@ -25,8 +25,6 @@ interface Row {
 
 interface Step<T> {
   readonly rows: readonly T[];
-  /** Dead letters that match, but were replayed. */
-  readonly replayed?: number;
   readonly next: string | null;
 }
 
@@ -48,7 +46,6 @@ export interface BulkProps<T> extends ListDialogProps {
 
 interface Found<T> {
   readonly rows: readonly T[];
-  readonly replayed: number;
   readonly isDone: boolean;
   /** The search ended at MAX_ROWS. */
   readonly hasMore: boolean;
@@ -60,17 +57,15 @@ interface Progress<T> extends Outcome {
 }
 
 function useFound<T>(search: BulkProps<T>['search'], run: Running['run'], isOpen: RefObject<boolean>): Found<T> {
-  const [found, setFound] = useState<Found<T>>({ rows: [], replayed: 0, isDone: false, hasMore: false });
+  const [found, setFound] = useState<Found<T>>({ rows: [], isDone: false, hasMore: false });
   useEffect(() => {
     // A retry that has failed again during the search is listed twice.
     const distinct = new Map<string, T>();
-    let replayed = 0;
     const take = (step: Step<T>): void => {
       for (const row of step.rows) distinct.set(JSON.stringify(row), row);
-      replayed += step.replayed ?? 0;
       const { next } = step;
       const goesOn = next !== null && distinct.size < MAX_ROWS && isOpen.current === true;
-      setFound({ rows: [...distinct.values()], replayed, isDone: !goesOn, hasMore: next !== null && !goesOn });
+      setFound({ rows: [...distinct.values()], isDone: !goesOn, hasMore: next !== null && !goesOn });
       if (goesOn) search(run, { cursor: next }, take);
     };
     search(run, {}, take);
@@ -120,7 +115,6 @@ export function BulkDialog<T extends Row>(props: BulkProps<T>): JSX.Element {
       buttons: h('button', button, isUncounted ? verb : `${verb} ${counted(left, noun)}`),
     },
     children,
-    found.replayed > 0 && h('p', null, replayedText(found.replayed)),
     found.hasMore &&
       h('p', { class: 'warning' }, `These are the first ${noun}s. Repeat this afterwards for the others.`),
     !found.isDone && error === null && h('p', { class: 'secondary', role: 'status' }, 'Counting …'),
@@ -138,9 +132,6 @@ function advanced<T extends Row>(before: Progress<T>, { count, isLowerBound, fai
     rest: before.rest.slice(PIECE).filter(({ brokerName }) => failed.every((each) => each.brokerName !== brokerName)),
   };
 }
-
-const replayedText = (count: number): string =>
-  `${counted(count, 'dead letter')} ${count === 1 ? 'was replayed, and stays' : 'were replayed, and stay'} as a record.`;
 
 function noticeOf<T>({ verb, noun }: BulkProps<T>, found: Found<T>, progress: Progress<T>): Notice {
   const { count, failed, rest } = progress;

@@ -1,5 +1,5 @@
 import { h, type JSX } from 'preact';
-import type { DeadLetterAddress } from '../../api/actions.ts';
+import type { DeadLetterChoice } from '../../api/actions.ts';
 import { Name } from '../elements.ts';
 import { BulkDialog, type BulkProps } from './bulk.ts';
 import { isTicked, type LetterSelection, selectionFacts } from './dead-letter-selection.ts';
@@ -10,16 +10,16 @@ export function RemoveDeadLettersDialog({
   ...props
 }: ListDialogProps & { readonly selection: LetterSelection }): JSX.Element {
   const { group } = props;
-  const search: BulkProps<DeadLetterAddress>['search'] = (run, from, done) => {
+  const search: BulkProps<DeadLetterChoice>['search'] = (run, from, done) => {
     if (isTicked(selection)) {
-      const rows = selection.flatMap(({ brokerName, offset, replays }) => (replays > 0 ? [] : { brokerName, offset }));
-      done({ rows, replayed: selection.length - rows.length, next: null });
+      const rows = selection.map(({ brokerName, offset, replays }) => ({ brokerName, offset, replays }));
+      done({ rows, next: null });
     } else {
       run('previewRemoveDead', { group, filter: selection, ...from }, (step) => done({ ...step, rows: step.letters }));
     }
   };
   return h(
-    BulkDialog<DeadLetterAddress>,
+    BulkDialog<DeadLetterChoice>,
     {
       ...props,
       verb: 'Remove',

@@ -247,7 +247,7 @@ function Acts({ answer, place, refresh, notify, group, topic, letters, onDone }:
       action: 'removeDead',
       isDanger: true,
       answer,
-      command: `ledgermq dlq remove ${words}`,
+      command: `ledgermq dlq remove ${words}${which === 'all' && filter.notReplayed === true ? ' --not-replayed' : ''}`,
       dialog: (onClose) => h(RemoveDeadLettersDialog, { group, selection, onClose, refresh: onRemoved, notify }),
     }),
   );

@@ -136,7 +136,7 @@ export class Operator {
     const request = { group: GROUP, filter: { ...view.filter, topic: TOPIC } };
     const search = async () => (await this.#search('previewRemoveDead', request)).flatMap(({ letters }) => letters);
     return this.#bulk(
-      async () => (ticked === null ? search() : lettersOf(ticked).map(({ replays: _, ...address }) => address)),
+      async () => (ticked === null ? search() : lettersOf(ticked)),
       async (letters, post) => bulkReport(await post('removeDead', { group: GROUP, letters })),
     );
   }

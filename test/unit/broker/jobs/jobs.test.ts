@@ -177,7 +177,7 @@ describe('the state of a job', () => {
     ]);
   });
 
-  test('survives the relocation of backlogs and dead letters, and ends with their retention', async () => {
+  test('survives the relocation of backlogs and dead letters, and ends when the letter is removed', async () => {
     const jobs = new Jobs(2);
     await jobs.pop({ maxAttempts: 1, maxMessages: 1 });
     jobs.broker.replica.passTime(20_000);
@@ -195,6 +195,7 @@ describe('the state of a job', () => {
     expect(jobs.deletedSegments).toBeGreaterThan(0);
     jobs.run({ type: 'offsetCommit', commits: [['slow', '', [[1, 0, 2, 0]]]] });
     expect(await statesAfter(7)).toEqual(['deadLetter', 'notRetained', undefined]);
+    await jobs.ask(Op.deadLetterRemove, { group: 'g', offsets: [0] });
     expect(await statesAfter(30)).toEqual([undefined, undefined, undefined]);
   });
 });
@@ -221,11 +222,12 @@ describe('a dead letter is not dead again', () => {
       0,
       makeBatch({ idHigh, properties: [[[Property.dlqOriginMessageId, jobOf(0).id]]] }),
     );
-    await jobs.ask(Op.deadLetterMark, { group: 'g', offsets: [0] });
     await jobs.ack(await jobs.pop(), 1);
     expect((await jobs.stateOf(0))?.state).toBe('finished');
     jobs.fill(4);
     await jobs.check(7);
+    // With an earlier mark, the letter would have gone with its replay.
+    await jobs.ask(Op.deadLetterMark, { group: 'g', offsets: [0] });
     expect((await jobs.stateOf(0))?.state).toBe('notRetained');
   });
 

@@ -11,6 +11,7 @@ class LetterLog extends FilledLog {
   constructor() {
     super();
     this.command({ type: 'setSetting', name: 'deadLetterMs', value: 20 * DAY });
+    this.command({ type: 'setSetting', name: 'deadLetterIsSet', value: 1 });
   }
 
   /** Makes dead letters of one batch. @returns their offsets */
@@ -61,9 +62,10 @@ test('the letters around thousands of removed ones keep their reasons and marks'
   for (let batch = 0; batch < 84; batch++) {
     log.command({ type: 'deadLetterRemove', group: 'g', offsets: await log.bury('removed', 50) });
   }
-  log.command({ type: 'deadLetterMark', group: 'g', offsets: await log.bury('last') });
+  const last = await log.bury('last');
 
   await log.fill(5);
+  log.command({ type: 'deadLetterMark', group: 'g', offsets: last });
   expect(await log.reasons()).toEqual(['0 a@1 first', '4201 a@1 last']);
   expect(await log.marks()).toMatchObject({ marks: [{ offset: 4_201, replays: 1 }] });
   log.expectTheSameElsewhere();

@@ -50,6 +50,29 @@ function deadLettersAt(
     'g',
   );
 }
+
+/** A broker group in which all letters but the first and the last are a gap. */
+function withGap(end: number, since: 'from the start' | 'after the first pull') {
+  const requests: number[] = [];
+  const askLeader = async (_: string, op: number, { offset = 0, from = 0, to = 0, deletedFrom = end }) => {
+    const hasGap = since === 'from the start' || requests.includes(Op.pull);
+    requests.push(op);
+    const stored = hasGap ? [0, end - 1] : Array.from({ length: end }, (_, at) => at);
+    const between = (low: number, high: number): number[] => stored.filter((at) => at >= low && at < high);
+    if (op === Op.deadLetterMarks) return { body: { marks: [], stored: between(from, to).length } };
+    if (op === Op.queueRange)
+      return { body: { minOffset: 0, maxOffset: end, deleted: end - deletedFrom - between(deletedFrom, end).length } };
+
+    const raw = makeBatch({});
+    const batches = between(offset, end).map((at) => ({ baseOffset: at, logTimeMs: at, sizeBytes: raw.length }));
+    const body = { minOffset: 0, maxOffset: end, nextOffset: end, batches };
+    return { body, raw: new Uint8Array(Buffer.concat(batches.map(() => raw))) };
+  };
+  const router = { findBrokerNames: async () => ['a'] };
+  const core = { io: { random: new SeededRandom() }, router, askLeader } as unknown as ClientCore;
+  return { deadLetters: new DeadLetters(core, 'g'), requests };
+}
+
 const DEAD_LETTERS = {
   b: { from: 0, ids: [20, 21] },
   a: { from: 5, ids: [10, 11, 12, 13, 14] },
@@ -97,6 +120,17 @@ describe('dead letters of all broker groups', () => {
     const deadLetters = deadLettersAt({ a: DEAD_LETTERS.a }, 2);
     expect((await deadLetters.list()).letters.map(({ offset }) => offset)).toEqual([7, 8, 9]);
     await expect(deadLetters.get({ brokerName: 'a', offset: 5 })).rejects.toMatchObject({ code: 'MESSAGE_NOT_FOUND' });
+  });
+
+  test('a letter that becomes a gap between the reads of its body and its mark is left out', async () => {
+    const { deadLetters } = withGap(3, 'after the first pull');
+    expect((await deadLetters.list()).letters.map(({ offset }) => offset)).toEqual([0, 2]);
+  });
+
+  test('the newest ones are found across a long gap in few requests', async () => {
+    const { deadLetters, requests } = withGap(1_000_000, 'from the start');
+    expect((await deadLetters.newest()).letters.map(({ offset }) => offset)).toEqual([999_999, 0]);
+    expect(requests.length).toBeLessThan(200);
   });
 
   test('one by its place or its id; a message that died twice is the later one', async () => {

@@ -8,7 +8,7 @@
  *    leader knew.
  *  - No checkpoint and no waiting room has an offset of a gap, also after a reset (`../../../pop/state/pop-table.ts`).
  *    So gaps never shrink. They end when the queue begins behind them.
- *  - Removed jobs and dead letters become gaps, too (`removed-runs.ts`).
+ *  - Removed jobs, and removed or retried dead letters, become gaps, too (`removed-runs.ts`).
  *  - A batch may be copied whole, so readers leave out the gaps within it. Nothing would keep such a message for a
  *    stream's retry.
  */
@@ -16,7 +16,7 @@
 import { assert } from '../../../../base/assert.ts';
 import { sortedInSteps } from '../../../../base/sorted.ts';
 import { atOnce, type Budget, NO_LIMIT, type Task } from '../../../../base/task.ts';
-import { isDlqTopic } from '../../../../protocol/names.ts';
+import { DLQ_TOPIC_PREFIX, isDlqTopic } from '../../../../protocol/names.ts';
 import type { AppliedEntry } from '../../../../replica/types.ts';
 import { StateLimits } from '../../../limits.ts';
 import { LevelOf } from '../../../settings/state/feature-level.ts';
@@ -136,6 +136,7 @@ export class GapTable implements LargeStateTable, CommandHandler<typeof GAP_COMM
     this.#state.drops.record(losses, cause, logTimeMs);
 
     this.#set(queue, gaps);
+    if (isDlqTopic(queue.topic.name)) this.#state.retries.thinned(queue.topic.name.slice(DLQ_TOPIC_PREFIX.length));
     return resultOf(null, [gaps.length, queue.messageCount]);
   }
 

@@ -1,6 +1,7 @@
 /**
  * Removed jobs ahead of a group's cursor, and removed dead letters, become gaps from feature level 14 on. Otherwise each
- * trim would copy them with their backlog, and they would stay on the disks for as long as that does.
+ * trim would copy them with their backlog, and they would stay on the disks for as long as that does. From level 15 on,
+ * the same holds for dead letters that were retried.
  */
 
 import type { Budget, Task } from '../../../../base/task.ts';
@@ -37,7 +38,7 @@ export function* removedRuns(
   const removedBy = ({ group }: Backlog): ReadonlyRuns | undefined => pop.removed.of(placeOf(group, queue));
 
   let runs: Bounds = [minOffset, end];
-  if (owner !== null) runs = yield* common(runs, yield* retries.removedLetters(owner, budget), budget);
+  if (owner !== null) runs = yield* common(runs, yield* retries.unneededLetters(owner, budget), budget);
   else if (!readers.some((backlog) => (removedBy(backlog)?.firstFrom(minOffset) ?? end) < end)) return [];
 
   for (const backlog of readers) {

@@ -205,19 +205,6 @@ describe('dead letters', () => {
     },
   );
 
-  test('stay for 30 days, and their end is no drop', async () => {
-    const disks = await withDeadLetter();
-    for (const [days, left] of [
-      [15, [0]],
-      [14, [0]],
-      [4, []],
-    ] as const) {
-      disks.fill(2);
-      await disks.check(days);
-      expect([disks.state.segments.starts, await disks.read('%DLQ%g'), disks.drops]).toEqual([[], left, []]);
-    }
-  });
-
   test('can be purged', async () => {
     const disks = await withDeadLetter();
     disks.fill(2);
