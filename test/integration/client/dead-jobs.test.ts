@@ -26,6 +26,40 @@ async function withLetters(topic: string, keys: string) {
 }
 
 describe('dead jobs, with users and TLS', SLOW, () => {
+  test('a replay of all letters takes only the dead ones, unless it is asked for the others', async () => {
+    const { queue, ids } = await withLetters('replayed', 'abc');
+    const [a = '', b = ''] = ids;
+    const letters = broker.client.admin().deadLetters('replayed');
+    const replay = async (...args: string[]) => (await broker.cli('dlq', 'replay', 'replayed', ...args)).stdout;
+    await queue.retry(a);
+    expect(await letters.replayAll({ filter: ({ msgId }) => msgId !== b })).toBe(1);
+    expect(await replay('--all')).toMatch(new RegExp(`^a:1  ${b} .*\n$`));
+    expect([await letters.replayAll(), await replay('--all')]).toEqual([0, '0 replayed\n']);
+
+    expect(await replay(a)).toContain(a);
+    expect(await replay('--all', '--again')).toMatch(/^3 replayed$/m);
+    expect(await letters.replayAll({ again: true })).toBe(3);
+  });
+
+  test('a filter that is empty or blank is refused, and no letter is touched', async () => {
+    const { queue } = await withLetters('filtered', 'a');
+    const refusal = expect.stringContaining('not empty or blank');
+    const commands = [
+      ...['remove', 'retry', 'replay'].map((verb) => ['dlq', verb, 'filtered', '--all', '--reason']),
+      ...['--topic', '--tag', '--key'].map((flag) => ['dlq', 'remove', 'filtered', '--all', flag]),
+      ...['retry', 'remove-jobs'].map((verb) => ['group', verb, 'filtered', '--error']),
+    ];
+    for (const blank of ['', ' ']) {
+      for (const words of commands)
+        expect(await broker.cli(...words, blank)).toMatchObject({ exit: 2, stderr: refusal });
+    }
+    for (const error of ['', '\t', undefined as never]) {
+      await expect(queue.runRetries({ error })).rejects.toMatchObject({ code: 'BAD_REQUEST', message: refusal });
+      await expect(queue.removeAll({ error })).rejects.toMatchObject({ code: 'BAD_REQUEST', message: refusal });
+    }
+    expect((await queue.counts()).deadLetter).toBe(1);
+  });
+
   test('the command line retries each letter once, says which stay, and removes single ones', async () => {
     const { queue, ids } = await withLetters('mails', 'abcd');
     const [a = '', , c = ''] = ids;

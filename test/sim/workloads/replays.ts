@@ -281,6 +281,7 @@ async function replayMany(
 ): Promise<void> {
   let begun = 0;
   const replayed = await deadLetters.replayAll({
+    again: true,
     filter: (letter) => names.has(deadLetterName(letter)),
     changes: (letter) => {
       begun++;

@@ -26,6 +26,15 @@ async function committed(brokerName: string): Promise<[number, number][]> {
   );
 }
 
+test.each([
+  { act: 'previewRemoveDead', filter: { text: ' ' } },
+  { act: 'previewReplay', filter: { worker: '' } },
+  { act: 'previewRemove', topic: 'orders', state: 'waiting', narrowing: { key: ' ' } },
+  { act: 'previewRun', topic: 'orders', narrowing: { error: '' } },
+])('$act refuses a blank filter', async (request) => {
+  await expect(act({ group: 'billing', ...request })).rejects.toThrow('not empty or blank');
+});
+
 describe('reset', () => {
   const reset = (queues: object[]) => act<ResetResult>({ act: 'reset', group: 'billing', topic: 'orders', queues });
 
