@@ -123,6 +123,7 @@ test('a handler that never ends keeps close() for releaseTimeoutMs, and its mess
     concurrency: 1,
     invisibleMs: 10_000,
     handler: () => new Promise(() => {}),
+    releaseTimeoutMs: 5_000,
   });
   await consumer.start();
   await clock.run(1_000);
@@ -193,6 +194,7 @@ test('a message that comes after close() is given back, whatever a handler does'
     topic: 't',
     concurrency: 1,
     handler: () => new Promise(() => {}),
+    releaseTimeoutMs: 5_000,
   });
   await consumer.start();
   await clock.run(1_000);
@@ -516,6 +518,7 @@ test('what is popped and not done when its consumer closes has no attempt', asyn
     topic: 't',
     concurrency: 1,
     handler: () => new Promise(() => {}),
+    releaseTimeoutMs: 5_000,
   });
   await consumer.start();
   await clock.run(1_000);

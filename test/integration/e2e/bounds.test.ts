@@ -90,6 +90,7 @@ describe('bounds under a fault', () => {
         topics: ['flat'],
         consumeFromWhere: 'first',
         handler: () => new Promise<void>(() => undefined),
+        releaseTimeoutMs: 5_000,
       });
       await stuck.start();
       let sending = true;
