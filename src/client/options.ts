@@ -361,7 +361,10 @@ export interface ConsumerOptions<T extends TypedTopic = never> extends CommonCon
   readonly batchSize?: number;
   /** How long the first message of a batch waits for more of its queue, up to 1 min. Default 0. */
   readonly batchWaitMs?: number;
-  /** Called with queues that this consumer has got. Their messages wait until it has ended. */
+  /**
+   * Called with queues that this consumer has got. Their messages wait until it has succeeded: after a failure, it is
+   * called again each second for the queues that the consumer still has.
+   */
   readonly onAssigned?: (queues: readonly MessageQueue[]) => unknown;
   /**
    * Called with queues that this consumer gives up, also at close(), after their handlers. Their next owner waits for

@@ -101,17 +101,31 @@ test('an onRevoked that had to wait until the queue had moved calls it lost', ()
     expect(histories()).toContain('y gets, x loses');
   }));
 
-test('the errors of both callbacks go to onError, and the consumer continues', () =>
-  withStream(['a'], async ({ join, histories }) => {
-    const errors: unknown[] = [];
-    const failing = (error: string) => () => Promise.reject(error);
+test('the errors of both callbacks go to onError, and no message starts before onAssigned has succeeded', () =>
+  withStream(['a'], async ({ join }) => {
+    const events: unknown[] = [];
     const x = await join('x', {
-      onAssigned: failing('first'),
-      onRevoked: failing('second'),
-      onError: (error) => errors.push(error),
+      onAssigned: (queues) => (events.length < 2 ? Promise.reject('first') : events.push(`${queues.length} loaded`)),
+      onRevoked: () => Promise.reject('second'),
+      handler: () => void events.push('runs'),
+      onError: (error) => events.push(error),
     });
     await x.close();
-    expect([...errors, ...histories()]).toEqual(['first', 'second', 'x runs', 'x runs']);
+    expect(events).toEqual(['first', 'first', '2 loaded', ...Array(1_000).fill('runs'), 'second']);
+  }));
+
+test('an onAssigned that keeps failing holds up no handover, and is repeated only while the queue is owned', () =>
+  withStream(['a'], async ({ join, sleep, histories }) => {
+    const sizes: number[] = [];
+    const onAssigned = (queues: readonly MessageQueue[]) => Promise.reject(sizes.push(queues.length));
+    const x = await join('x', { onAssigned, onError: () => {} });
+    await join('y');
+    expect([sizes[0], sizes.at(-1), histories()]).toEqual([2, 1, ['x gives, y gets, y runs']]);
+
+    await x.close();
+    const calls = sizes.length;
+    await sleep(5_000);
+    expect(sizes).toHaveLength(calls);
   }));
 
 test.each(['onAssigned', 'onRevoked'] as const)('%s can await close(), which does not wait for its caller', (name) =>
