@@ -9,8 +9,10 @@ import { MAX_SEND_DELAY_MS } from '../base/delay-table.ts';
 import type { Broker } from '../broker/broker.ts';
 import { UNTIL_RESUMED } from '../broker/controls/state/group-controls.ts';
 import { stateOfCheckpoint } from '../broker/jobs/job-state.ts';
+import { KeyIndex } from '../broker/pop/by-key/key-index.ts';
 import type { KnownConsumer } from '../broker/pop/consumers/consumer-registry.ts';
 import type { Checkpoint } from '../broker/pop/state/checkpoints.ts';
+import type { PopQueue } from '../broker/pop/state/pop-queue.ts';
 import { isRunning } from '../broker/schedules/state/schedules.ts';
 import type { BrokerStateMachine } from '../broker/state/state-machine.ts';
 import { milliseconds } from '../client/options/field.ts';
@@ -67,7 +69,11 @@ export async function advance(server: Server, clock: TestClock, ms: number): Pro
 
   await workers.settled();
   do {
-    const stops = [...(await brokerStops(partsOf(server))), ...retryStops(partsOf(server), steppedMs)];
+    const stops = [
+      ...(await brokerStops(partsOf(server))),
+      ...retryStops(partsOf(server), steppedMs),
+      ...limitStops(partsOf(server), steppedMs),
+    ];
     // A job may have begun meanwhile. The step would end its reservation, and it would run twice.
     if (!workers.isAtRest(partsOf(server))) {
       await workers.settled();
@@ -135,9 +141,31 @@ function retryStops(parts: Parts, afterMs: number): Stop[] {
     .map(({ invisibleUntilMs }) => ({ cause: 'retries', dueMs: invisibleUntilMs }));
 }
 
-function checkpointsOf({ broker, state }: Parts): Checkpoint[] {
-  const queues = broker.popConsumers.groups().flatMap((group) => [...(state.pop.queuesOf(group)?.values() ?? [])]);
-  return queues.flatMap(({ checkpoints }) => [...checkpoints.values()]);
+/**
+ * The times at which the rate of a group or of a key allows the next job, or the back-off of a key ends.
+ * @param afterMs a limit that was open by then has no job or no worker
+ */
+function limitStops(parts: Parts, afterMs: number): Stop[] {
+  const stops = queuesOf(parts).map((queue) => ({
+    cause: `keys of ${queue.group}`,
+    dueMs: KeyIndex.of(queue)?.nextChangeMs ?? 0,
+  }));
+  for (const group of parts.broker.popConsumers.groups()) {
+    for (const [topic, share] of parts.state.controls.of(group)?.limits ?? []) {
+      // Counted from the last delivery: by now the rate may allow a job whose worker is not woken yet.
+      const [, chargedMs] = share.bucket;
+      if (share.hasRate) stops.push({ cause: `rate ${group} ${topic}`, dueMs: chargedMs + share.waitMs(1, chargedMs) });
+    }
+  }
+  return stops.filter(({ dueMs }) => dueMs > afterMs);
+}
+
+function queuesOf({ broker, state }: Parts): PopQueue[] {
+  return broker.popConsumers.groups().flatMap((group) => [...(state.pop.queuesOf(group)?.values() ?? [])]);
+}
+
+function checkpointsOf(parts: Parts): Checkpoint[] {
+  return queuesOf(parts).flatMap(({ checkpoints }) => [...checkpoints.values()]);
 }
 
 /** Tells when the workers have handled all jobs that they can get. */

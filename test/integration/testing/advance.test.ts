@@ -121,6 +121,22 @@ test('a pause of the queue ends in time for a retry, and a paused worker is not 
     expect(await mails.counts()).toMatchObject({ waiting: 1 });
   }));
 
+test.each([{ messages: 1, perMs: 60_000 }, { perKey: { messages: 1, perMs: 60_000 } }])(
+  'the jobs run that the limit %j allows in the time',
+  (limit) =>
+    inLab(async ({ broker, mails }) => {
+      let runs = 0;
+      await mails.limit(limit);
+      await mails.addMany(Array.from({ length: 10 }, () => ({ body: 'x', orderingKey: 'k' })));
+      await mails.work(() => void runs++);
+
+      await broker.advance(4.5 * 60_000);
+      expect(runs).toBe(5);
+      await broker.advance(HOUR_MS);
+      expect(runs).toBe(10);
+    }),
+);
+
 test('the reservation of a job that the test has taken ends', () =>
   inLab(async ({ broker, client, mails }) => {
     await mails.add('x');
