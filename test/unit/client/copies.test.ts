@@ -1,5 +1,9 @@
+import { once } from 'node:events';
+import { Worker } from 'node:worker_threads';
 import { expect, test } from 'vitest';
+import { abandon } from '../../../src/client/attempts/abandonment.ts';
 import * as ledgermq from '../../../src/index.ts';
+import { testJob } from '../../../src/testing.ts';
 
 /** The query makes Node load the file a second time, as a reload or a second bundle does. */
 const secondCopyOf = (path: string) => import(`${new URL(`../../../src/${path}`, import.meta.url).href}?second`);
@@ -29,5 +33,21 @@ test.each(ERRORS)('a %s of a second copy of the package is recognised, and nothi
   expect(new Special(...given)).toBeInstanceOf(Second);
   expect(new Special(...given)).toBeInstanceOf(Special);
   expect(new Second(...given)).not.toBeInstanceOf(Special);
-  for (const other of [Object.assign(new Error(), { name }), name, null]) expect(other).not.toBeInstanceOf(Own);
+  for (const other of [new Error(name), name, null]) expect(other).not.toBeInstanceOf(Own);
+  expect(Object.assign(new Error(), { name }) instanceof Own).toBe(name === 'NonRetryableError');
+});
+
+test('a NonRetryableError that a thread has thrown makes a dead letter', async () => {
+  const path = new URL('../../../src/client/non-retryable-error.ts', import.meta.url).href;
+  const program = `import('${path}').then(({ NonRetryableError }) => { throw new NonRetryableError('declined'); })`;
+  const handler = () => once(new Worker(program, { eval: true }), 'message');
+  expect(await testJob(handler, { body: 'x' })).toMatchObject({ state: 'deadLetter' });
+});
+
+test('a wrapper of a second copy learns that its attempt is abandoned', async () => {
+  const second = await secondCopyOf('client/attempts/abandonment.ts');
+  const context = { signal: new AbortController().signal } as ledgermq.ConsumeContext;
+  const abandonment = second.abandonmentOf(context);
+  abandon(context, 'too slow');
+  expect(abandonment.reason).toBe('too slow');
 });
