@@ -469,6 +469,7 @@ test.each([
   [{ tag: 'a' }, {}, 'give each its own tag'],
   [{}, { tag: 'a' }, 'give each its own tag'],
   [{ tag: 'a', concurrency: 1 }, { tag: 'b', concurrency: 2 }, 'differ in concurrency'],
+  [{ tag: 'a', sql: "region = 'eu'" }, { tag: 'b' }, 'differ in sql'],
 ])('two methods of a queue with %j and %j are refused', async (first, second, text) => {
   class Rivals {
     one(): void {}
@@ -506,6 +507,55 @@ test.each([
   await vi.waitFor(() => expect(seen).toHaveLength(1), WAIT);
   await client.producer().send({ topic, body: {}, tag: 'receipt' });
   await vi.waitFor(() => expect(seen).toEqual(['digest: daily', 'receipt: receipt']), WAIT);
+});
+
+test.each([{ tag: 'mail' }, {}])(
+  "a method with %j does not get another one's attempts or time limit",
+  async (ofMail) => {
+    const { topic } = await topicWith();
+    class Jobs {
+      ping(): Promise<void> {
+        return new Promise(() => {});
+      }
+      async mail(_: PoppedMessage, { attempt }: JobContext): Promise<void> {
+        await new Promise((resolve) => setTimeout(resolve, 60));
+        if (attempt === 1) throw new Error('status 503');
+      }
+    }
+    const never = { cron: '@daily', startAt: new Date('2999-01-01') };
+    decorate(Jobs, 'ping', OnSchedule('ping', { ...never, topic, maxAttempts: 1, consumeTimeoutMs: 20 }));
+    decorate(Jobs, 'mail', OnJob(topic, { ...ofMail, maxAttempts: 2, retryBackoffBaseMs: 1, onError: () => {} }));
+    await start({ providers: [Jobs] });
+
+    const queue = client.jobs(topic, { keepResult: true });
+    const endOf = async (tag: string) => (await queue.outcome(await queue.add({}, { tag }))).state;
+    expect([await endOf('ping'), await endOf('mail')]).toEqual(['deadLetter', 'finished']);
+  },
+);
+
+test("a schedule that names its queue's own group discards no other job", async () => {
+  const { topic } = await topicWith('other');
+  const onError = vi.fn();
+  class Jobs {
+    run(): void {}
+  }
+  decorate(Jobs, 'run', OnSchedule('daily', { cron: '@daily', topic, group: topic, onError }));
+  await start({ providers: [Jobs] });
+  await vi.waitFor(() => expect(onError.mock.calls[0]?.[0]).toMatchObject({ code: 'UNKNOWN_TAG' }), WAIT);
+});
+
+test('a method with the decorator of a second copy of the package gets its jobs', async () => {
+  const second = await import(`${new URL('../../src/nestjs/decorators.ts', import.meta.url).href}?second`);
+  const { topic } = await topicWith('job');
+  const seen: string[] = [];
+  class Jobs {
+    run(job: PoppedMessage): void {
+      seen.push(job.text());
+    }
+  }
+  decorate(Jobs, 'run', second.OnJob(topic));
+  await start({ providers: [Jobs] });
+  await vi.waitFor(() => expect(seen).toEqual(['job']), WAIT);
 });
 
 test("a schedule whose body does not match its queue's schema is refused", async () => {

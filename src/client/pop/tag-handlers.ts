@@ -4,7 +4,7 @@ import type { LogTimes } from '../log-times.ts';
 import { shown } from '../options/field.ts';
 import type { ErrorListener } from '../types.ts';
 import type { JobHandler } from './pop-settings.ts';
-import { handlerNameOf } from './tag-options.ts';
+import { handlerNameOf, OTHER_TAGS } from './tag-options.ts';
 
 /** Far longer than a deployment. After it, no release is expected that knows the tag. */
 const MAX_AGE_MS = 3_600_000;
@@ -33,7 +33,7 @@ export function byTag(
   return (job, context) => {
     const { tag } = job;
     const name = handlerNameOf(job);
-    const handler = name === undefined ? undefined : handlers.get(name);
+    const handler = handlers.get(name ?? OTHER_TAGS) ?? handlers.get(OTHER_TAGS);
     if (handler !== undefined) return handler(job, context);
     const what =
       tag === undefined

@@ -43,11 +43,16 @@ const WITH_OPTIONS = new Shape<TagOptions & { readonly handler: unknown }>(
   },
 );
 
+export const isTagOption = (name: string): boolean => name in WITH_OPTIONS.fields;
+
 /** The handler of a tag, alone or with options. */
 export const TAG_HANDLER: Field = {
   allowed: 'a function, or { handler } with options',
   read: (value, name) => (typeof value === 'object' && value !== null ? WITH_OPTIONS : HANDLER).read(value, name),
 };
+
+/** For NestJS: the name of the handler of all jobs that have no other one. No tag can contain this character. */
+export const OTHER_TAGS = '\u0001';
 
 /** The name of a job's handler: its tag, or without one the name of its schedule. */
 export const handlerNameOf = (job: ReceivedMessage): string | undefined => job.tag ?? job.schedule?.name;
@@ -60,7 +65,7 @@ type WorkerSettings = AttemptSettings & {
 
 export function attemptSettingsOf(worker: WorkerSettings, job: ReceivedMessage): AttemptSettings {
   if (worker.ofTags.size === 0 || !job.hasSoundProperties) return worker;
-  return worker.ofTags.get(handlerNameOf(job) ?? '') ?? worker;
+  return worker.ofTags.get(handlerNameOf(job) ?? '') ?? worker.ofTags.get(OTHER_TAGS) ?? worker;
 }
 
 /** The setting of the group overrides the options. */
