@@ -17,6 +17,7 @@ import { isDateOrInstant } from '../options/point-in-time.ts';
 import { Shape } from '../options/shape.ts';
 import { TOPIC_NAME } from '../typed/typed-topic.ts';
 import type { ResetScope, ResetTarget } from './backlog.ts';
+import type { DeleteGroupOptions } from './group-deletion.ts';
 import type { MessageQuery } from './message-search.ts';
 import type { TopicRetention } from './retentions.ts';
 
@@ -50,6 +51,7 @@ export const RESET_SCOPE = new Shape<ResetScope>('scopes of a reset', {
   brokerName: text,
   queueId: whole(0, 0xffff),
   dryRun: flag,
+  force: flag,
 });
 
 export const MESSAGE_QUERY = new Shape<MessageQuery>(
@@ -78,9 +80,11 @@ export const RETENTION = new Shape<TopicRetention>(
   { retentionMs: whole(0, Number.MAX_SAFE_INTEGER, 'ms'), maxBytes: whole(0, Number.MAX_SAFE_INTEGER, 'bytes') },
   { required: ['retentionMs', 'maxBytes'], open: true },
 );
-export const DELETE_GROUP_OPTIONS = new Shape<{ readonly deadLetters?: boolean }>('options of deleteGroup()', {
+export const DELETE_GROUP_OPTIONS = new Shape<DeleteGroupOptions>('options of deleteGroup()', {
   deadLetters: flag,
+  force: flag,
 });
+export const FORGET_OPTIONS = new Shape<{ readonly force?: boolean }>('options of forgetTopic()', { force: flag });
 export const PENDING_OPTIONS = new Shape<{ readonly producerGroup?: string; readonly max?: number }>(
   'options of pendingTransactions()',
   { producerGroup: text, max: whole(0, Number.MAX_SAFE_INTEGER, 'transactions') },

@@ -54,10 +54,14 @@ const TRIALS: readonly Trial[] = [
   ['pause or limit', 'pause()', ({ client, name }) => client.jobs(name).pause()],
   ['pause or limit', 'limit()', ({ client, name }) => client.jobs(name).limit({ concurrency: 1 })],
   ['pause or limit', 'fair()', ({ client, name }) => client.jobs(name).fair()],
-  ['reset its offsets', 'resetOffsets()', ({ client, name }) => client.admin().resetOffsets(name, name, { timeMs: 0 })],
-  ['delete a group', 'deleteGroup()', ({ client, name }) => client.admin().deleteGroup(name)],
+  [
+    'reset its offsets',
+    'resetOffsets()',
+    ({ client, name }) => client.admin().resetOffsets(name, name, { timeMs: 0 }, { force: true }),
+  ],
+  ['delete a group', 'deleteGroup()', ({ client, name }) => client.admin().deleteGroup(name, { force: true })],
   ['purge its dead letters', 'purgeDeadLetters()', ({ client, name }) => client.admin().purgeDeadLetters(name)],
-  ['forget a topic', 'forgetTopic()', ({ client, name }) => client.admin().forgetTopic(name, name)],
+  ['forget a topic', 'forgetTopic()', ({ client, name }) => client.admin().forgetTopic(name, name, { force: true })],
 ];
 
 let broker: OneBroker;

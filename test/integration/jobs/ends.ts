@@ -30,6 +30,6 @@ export const ENDS = [
   kind('the removal of a job with a delay level', 'skipped', remove, { delayTimeLevel: 17 }),
   kind('a skipped backlog', 'skipped', (app, { topic }) => app.admin().skipAccumulatedMessages(topic, topic)),
   kind('an expiry', 'skipped', () => undefined, { ttlMs: 4_200 }, 700),
-  kind('a deleted group', 'unknown', (app, { topic }) => app.admin().deleteGroup(topic)),
+  kind('a deleted group', 'unknown', (app, { topic }) => app.admin().deleteGroup(topic, { force: true })),
   kind('a deleted topic', 'unknown', (app, { topic }) => app.admin().deleteTopic(topic)),
 ];

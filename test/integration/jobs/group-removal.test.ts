@@ -66,3 +66,19 @@ test('a worker on another topic does not keep its group from forgetting one', ()
     await old.close();
     expect(await app.admin().forgetTopic('g', 'T')).toBe(0);
   }));
+
+test.each<[string, (admin: Admin, options: { force?: boolean }) => Promise<unknown>]>([
+  ['delete', (admin, options) => admin.deleteGroup('T', options)],
+  ['forget', (admin, options) => admin.forgetTopic('T', 'T', options)],
+])("%s needs force for a job queue's own group", (_, remove) =>
+  simulate(1, ['a', 'b'], async ({ client }) => {
+    const app = client();
+    const jobs = app.jobs('T');
+    await jobs.create();
+    await jobs.add('x');
+
+    await expect(remove(app.admin(), {})).rejects.toThrow('would run all stored jobs again');
+    expect(await app.admin().lag('T')).toBe(1);
+    await remove(app.admin(), { force: true });
+  }),
+);

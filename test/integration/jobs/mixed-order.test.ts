@@ -146,7 +146,7 @@ test('an order ends with its group', () =>
     await overlapOf(ONE_KEY);
     await worker.close();
     await sleep(SETTLED_MS);
-    await app.admin().deleteGroup('steps');
+    await app.admin().deleteGroup('steps', { force: true });
 
     await work();
     await sleep(SETTLED_MS);

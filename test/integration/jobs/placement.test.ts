@@ -76,7 +76,7 @@ describe.each(['the same', 'another'])('a queue that %s client has deleted', (wh
     withFirstUse(async (cluster) => {
       const app = cluster.client();
       await app.jobs('mails').add('a');
-      await adminOf(cluster, app).deleteGroup('mails');
+      await adminOf(cluster, app).deleteGroup('mails', { force: true });
       if (who === 'another') await cluster.sleep(10_000);
       await app.jobs('mails').add('b');
       await cluster.sleep(100);

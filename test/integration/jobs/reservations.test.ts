@@ -234,7 +234,7 @@ test('a worker that renews while it closes does not count as connected afterward
     const worker = await mails.work(() => cluster.sleep(4_000), { invisibleMs: 3_000 });
     await cluster.sleep(500);
     await worker.close();
-    await expect(app.admin().deleteGroup('mails')).resolves.toBeDefined();
+    await expect(app.admin().deleteGroup('mails', { force: true })).resolves.toBeDefined();
   }));
 
 test('a handler that has timed out can still acknowledge its job', () =>

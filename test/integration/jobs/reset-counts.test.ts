@@ -21,3 +21,32 @@ test.each([
       expect((await admin.resetOffsets('mails', 'mails', to, { dryRun })).queues).toMatchObject([counts]);
   }),
 );
+
+test('a reset to a time moves no queue if it would skip an unfinished job, unless it is forced', () =>
+  simulate(1, ['a', 'b'], async ({ client, sleep, options }) => {
+    const app = client();
+    const admin = app.admin();
+    await admin.createTopic('mails', { queues: 2 });
+    const mails = app.jobs('mails');
+    let runs = 0;
+    await mails.work((job) => (job.text() === 'postponed' ? job.giveBack(3_600_000) : void runs++));
+    const postponed = await mails.add('postponed');
+    await sleep(5_000);
+    const timeMs = Math.floor(options.io.clock.wallMs()) - 2_000;
+    for (let i = 0; i < 8; i++) await mails.add('recent');
+
+    const after = async (reset: Promise<unknown>): Promise<unknown[]> => {
+      const outcome = await reset.then(() => 'done', String);
+      await sleep(2_000);
+      return [outcome, runs, (await mails.state(postponed))?.state];
+    };
+    await sleep(2_000);
+    expect(await after(admin.resetOffsets('mails', 'mails', { timeMs }))).toEqual([
+      expect.stringMatching(/would skip 1 unfinished message .*force/),
+      8,
+      'waiting',
+    ]);
+    expect(await after(admin.resetOffsets('mails', 'mails', { timeMs: 0 }))).toEqual(['done', 16, 'waiting']);
+    const forced = admin.resetOffsets('mails', 'mails', { timeMs }, { force: true });
+    expect(await after(forced)).toEqual(['done', 24, 'unknown']);
+  }));

@@ -88,7 +88,7 @@ describe('outcome()', () => {
       const plain = await jobs.add('x', { ttlMs: 5, keepResult: false });
       const inTime = await jobs.add('x', { tag: 'mine', ttlMs: 5_000, keepResult: 'state' });
       await sleep(100);
-      await jobs.work(() => {}, { filter: 'mine' });
+      await app.popConsumer({ group: 'T', topic: 'T', filter: 'mine', handler: () => {} }).start();
       await sleep(10_000);
 
       const all = [skipped, expired, filtered, plain, inTime];

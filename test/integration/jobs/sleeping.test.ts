@@ -184,7 +184,7 @@ test('sleeping jobs do not keep their group from being deleted', () =>
     const worker = await work();
     await sleep(1_000);
     await worker.close();
-    await app.admin().deleteGroup('steps');
+    await app.admin().deleteGroup('steps', { force: true });
     expect((await steps.outcome(added)).state).toBe('unknown');
   }));
 

@@ -97,3 +97,20 @@ test('occurrences are skipped while the last one waits, runs or waits for a retr
     // Quick jobs skip nothing.
     expect(Math.round(((endsMs.at(-1) as number) - (endsMs.at(-6) as number)) / 1_000)).toBe(10);
   }));
+
+test("work() refuses a filter in the queue's own group, and a further group may have one", () =>
+  simulate(async ({ client }) => {
+    const app = client();
+    const own = app.jobs('notes');
+    await own.create();
+    await own.addMany(['mail', 'text'].map((tag) => ({ body: 'x', tag })));
+    for (const options of [{ filter: 'mail' }, { filter: () => false }, { sql: "TAGS = 'mail'" }])
+      await expect(own.work(() => {}, options)).rejects.toThrow('a handler for each tag');
+
+    const ran: unknown[] = [];
+    const audit = app.jobs('notes', { group: 'audit', consumeFromWhere: 'first' });
+    await audit.work(({ tag }) => void ran.push(tag), { filter: 'mail' });
+    await audit.idle();
+    expect([ran, (await own.counts()).waiting]).toEqual([['mail'], 2]);
+    await own.work(() => {}, { filter: '*' });
+  }));

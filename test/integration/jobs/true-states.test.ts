@@ -6,6 +6,7 @@ import {
   type LedgerClient,
   type LedgerError,
   NonRetryableError,
+  type PopConsumerOptions,
   type PoppedMessage,
 } from '../../../src/index.ts';
 import { dlqTopicOf, SCHEDULE_TOPIC, WHEEL_TOPIC } from '../../../src/protocol/names.ts';
@@ -37,15 +38,22 @@ async function restart({ cluster }: Scene): Promise<void> {
 type Handler = (job: PoppedMessage) => void;
 type Start = (scene: Scene, handler: Handler, options: object) => Promise<{ close(): Promise<void> }>;
 
+/** Not by work(), which refuses a filter in the queue's own group. */
+async function startWorker({ client }: Scene, options: Omit<PopConsumerOptions, 'group'>): ReturnType<Start> {
+  const worker = client.popConsumer({ ...options, group: 'hooks', topic: 'hooks' });
+  await worker.start();
+  return worker;
+}
+
 const WORKERS: Record<string, Start> = {
-  plain: ({ queue }, handler, options) => queue.work(handler, options),
-  ordered: ({ queue }, handler, options) => queue.work(handler, { ...options, ordered: true }),
-  limited: async ({ queue }, handler, options) => {
-    await queue.limit({ messages: 100, perMs: 1_000 });
-    return queue.work(handler, options);
+  plain: (scene, handler, options) => startWorker(scene, { ...options, handler }),
+  ordered: (scene, handler, options) => startWorker(scene, { ...options, handler, ordered: true }),
+  limited: async (scene, handler, options) => {
+    await scene.queue.limit({ messages: 100, perMs: 1_000 });
+    return startWorker(scene, { ...options, handler });
   },
-  batch: ({ queue }, handler, options) =>
-    queue.work({ ...options, batchSize: 4, batchHandler: (jobs) => jobs.forEach(handler) }),
+  batch: (scene, handler, options) =>
+    startWorker(scene, { ...options, batchSize: 4, batchHandler: (jobs) => jobs.forEach(handler) }),
 };
 
 interface End {
@@ -315,14 +323,14 @@ test('a removed job stays unreadable when its group is deleted, also after a suc
       (await client.admin().queryMessages({ topic: 'hooks', key: 'customer' })).messages.map((each) => each.text());
 
     await queue.remove(ids[1] as string);
-    await client.admin().deleteGroup('hooks');
+    await client.admin().deleteGroup('hooks', { force: true });
     await restart(scene);
     expect((await found()).sort()).toEqual(['al', 'bob']);
 
     await client.admin().resetOffsets('hooks', 'hooks', 'first');
     await client.jobs('hooks').register();
     await queue.remove(ids[2] as string);
-    await client.admin().deleteGroup('hooks');
+    await client.admin().deleteGroup('hooks', { force: true });
     expect(await found()).toEqual(['al']);
   }));
 

@@ -254,7 +254,7 @@ async function reset(
   const { heard, reset: former } = ledger;
   const at = referee.begins(queue);
   try {
-    const outcome = await client.admin().resetOffsets(GROUP, TOPIC, to, queue);
+    const outcome = await client.admin().resetOffsets(GROUP, TOPIC, to, { ...queue, force: true });
     const [done] = outcome.queues;
     if (done === undefined) return;
     const { offset } = done;

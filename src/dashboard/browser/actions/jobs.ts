@@ -41,7 +41,7 @@ export function JobButtons({ job, isSmall, ...list }: OneJob & { readonly isSmal
           ...button,
           label: 'Run now…',
           action: 'runJob',
-          command: `ledgermq message run ${job.msgId} ${flagsOf(list)}`,
+          command: `ledgermq message run ${job.msgId} ${flagsOf(list)}${answer.state === 'delayed' ? ' --all-groups' : ''}`,
           dialog: (onClose) => h(RunDialog, { ...list, job, onClose }),
         }),
     h(ActionButton, {

@@ -37,6 +37,28 @@ test('explain names a limit, and a pause before it', async () => {
   expect((await group('limit mailer --topic mails --remove')).stdout).toContain('has no settings');
 });
 
+test('limit changes only the parts that it names', async () => {
+  const limitAfter = async (line: string): Promise<unknown> => {
+    const { controls } = JSON.parse((await group(`${line} parts --topic mails --json`)).stdout);
+    const { topic: _topic, inProgress: _inProgress, reached: _reached, ...limit } = controls?.limits[0] ?? {};
+    return limit;
+  };
+  const rate = { messages: 5, perMs: 60_000 };
+  const perKey = { concurrency: 2, messages: 3, perMs: 1_000 };
+
+  await limitAfter('limit --concurrency 1');
+  expect(await limitAfter('limit --rate 5/m')).toEqual({ ...rate, concurrency: 1 });
+  expect(await limitAfter('limit --concurrency none')).toEqual(rate);
+  expect(await limitAfter('limit --rate none')).toEqual({});
+
+  await limitAfter('limit --key-concurrency 2');
+  await limitAfter('limit --key-rate 3/s');
+  expect(await limitAfter('limit --rate 5/m')).toEqual({ ...rate, fair: true, perKey });
+  await limitAfter('fair');
+  expect(await limitAfter('limit --rate none')).toEqual({ fair: true, perKey, keepsFairness: true });
+  await group('delete parts');
+});
+
 test('limit warns if the group may be a stream, whose consumers it would keep out', async () => {
   await using client = new LedgerClient({ endpoints: broker.endpoint });
   await client.admin().createTopic('ledger', { queues: 1 });

@@ -15,9 +15,9 @@ test('an operator finds a flooding key, limits it, and exports that; a user who 
 
   await limit('--rate', '100/s');
   expect(await limit('--key-concurrency', '2', '--key-rate', '600/m')).toMatchObject({
-    stdout: expect.stringContaining('fair, each key 600/m and 2 at once'),
-    stderr: expect.stringContaining('the earlier limit had --rate 100/s, which has ended'),
+    stdout: expect.stringContaining('100/s, fair, each key 600/m and 2 at once'),
   });
+  await limit('--rate', 'none');
   expect(await limit('--key-rate', '1/h')).toMatchObject({
     exit: 2,
     stderr: expect.stringContaining('at least one message a minute'),

@@ -98,7 +98,7 @@ test.each([
 test('a lost broker group is removed although the queue that moved there has no workers any more', () =>
   inLab(async ({ app, move, kill, port, homes }) => {
     await move('b');
-    await app.admin().deleteGroup('q');
+    await app.admin().deleteGroup('q', { force: true });
     kill('b');
     await removeLostGroup(port, 'b', ['a', 'c']);
 

@@ -105,7 +105,7 @@ test.each(['replayed', 'purged'])('a removal is refused until the dead letters a
 test('the dead letters of a deleted consumer group hold up a removal, too', () =>
   inLab(async (lab) => {
     await failOne(lab);
-    expect(await lab.app.admin().deleteGroup('q')).toBe(1);
+    expect(await lab.app.admin().deleteGroup('q', { force: true })).toBe(1);
     await expect(lab.topics.remove('a', false)).rejects.toThrow('group q has 1 dead letter');
   }));
 

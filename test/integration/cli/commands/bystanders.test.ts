@@ -1,0 +1,94 @@
+/** Commands do no more to a job queue than their words say. */
+import { setTimeout } from 'node:timers/promises';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { ReceivedMessage } from '../../../../src/client/message.ts';
+import { type JobQueue, LedgerClient } from '../../../../src/index.ts';
+import { startTestBroker, type TestBroker } from '../../../../src/testing.ts';
+import { countSurvivors } from '../../../tools/support/garbage.ts';
+import { cli, type Ran } from '../../../unit/cli/run.ts';
+
+let broker: TestBroker;
+let client: LedgerClient;
+beforeAll(async () => {
+  broker = await startTestBroker();
+  client = new LedgerClient({ endpoints: broker.endpoint });
+});
+afterAll(async () => {
+  await client.close();
+  await broker.stop();
+});
+
+const run = (line: string): Promise<Ran> => cli([...line.split(' '), '--endpoint', broker.endpoint]);
+const refusal = (exit: number, text: string) => ({ exit, stdout: '', stderr: expect.stringContaining(text) });
+
+async function queueWithJob(name: string, group = name): Promise<JobQueue> {
+  const queue = client.jobs(name, { group });
+  await queue.create();
+  await queue.add('job');
+  return queue;
+}
+
+test.each([
+  ['skipped', 'group reset-offset skipped --topic skipped --to now'],
+  ['deleted', 'group delete deleted'],
+  ['forgotten', 'group forget forgotten --topic forgotten'],
+])('a job is %s only with --force', async (name, line) => {
+  await queueWithJob(name);
+  await setTimeout(5);
+  expect(await run(line)).toEqual(refusal(2, '--force'));
+  expect(await client.admin().lag(name)).toBe(1);
+  expect(await run(`${line} --force`)).toMatchObject({ exit: 0 });
+});
+
+test('the group of a deleted queue needs no --force', async () => {
+  await queueWithJob('retired');
+  await run('topic delete retired');
+  expect(await run('group delete retired')).toMatchObject({ exit: 0 });
+});
+
+test.each([
+  ['mails', 'mails'],
+  ['texts', 'senders'],
+])('consume %s refuses the group %s of its workers', async (name, group) => {
+  const queue = await queueWithJob(name, group);
+  expect(await run(`consume ${name} --group ${group} --max 1`)).toEqual(refusal(2, 'leave out --group'));
+  expect(await run(`consume ${name} --group look --from first --max 1`)).toMatchObject({ stdout: 'job\n' });
+  expect(await queue.counts()).toMatchObject({ waiting: 1 });
+});
+
+test('message run starts a delayed job for other groups only with --all-groups', async () => {
+  const queue = await queueWithJob('reminders');
+  await client.jobs('reminders', { group: 'audit', consumeFromWhere: 'first' }).register();
+  const { msgId } = await queue.add('later', { delayMs: 3_600_000 });
+
+  const line = `message run ${msgId} --topic reminders --group reminders`;
+  expect(await run(line)).toEqual(refusal(1, '--all-groups'));
+  expect(await queue.state(msgId)).toMatchObject({ state: 'delayed' });
+  expect(await run(`${line} --all-groups`)).toMatchObject({ exit: 0 });
+});
+
+test('consume does not keep the messages that it has printed', async () => {
+  const message = { topic: 'stream', body: 'x' };
+  await client.admin().createTopic('stream', { queues: 1 });
+  await client.producer().sendBatch(Array.from({ length: 200 }, () => message));
+  await run('group reset-offset reader --topic stream --to first');
+
+  // A spy would keep the messages itself.
+  const printed: WeakRef<object>[] = [];
+  const { prototype } = ReceivedMessage;
+  const ack = Object.getOwnPropertyDescriptor(prototype, 'ack') as PropertyDescriptor;
+  Object.defineProperty(prototype, 'ack', {
+    get() {
+      printed.push(new WeakRef(this));
+      return ack.get?.call(this);
+    },
+  });
+  onTestFinished(() => void Object.defineProperty(prototype, 'ack', ack));
+
+  const consumed = run('consume stream --group reader --max 201');
+  await expect.poll(() => printed.length, { timeout: 30_000 }).toBe(200);
+  const kept = await countSurvivors(printed);
+  await client.producer().send(message);
+  await consumed;
+  expect(kept).toBeLessThan(20);
+});
