@@ -147,11 +147,16 @@ test('many letters are removed with one request, and each has its own result', (
     const { app, mails, recover, dead } = await outage(cluster);
     await mails.addMany(numbered(200));
     await recover();
-    await mails.retryAll({ filter: ({ offset }) => offset === 7 });
+    await mails.retryAll({ filter: ({ offset }) => offset === 3 });
 
     const removals = intercept(Op.deadLetterRemove);
     const letters = app.admin().deadLetters('mails');
-    const results = await Array.fromAsync(letters.removeEach(letters));
+    // Only the letter that is retried after it was read stays.
+    async function* readBeforeRetry() {
+      yield* letters;
+      await mails.retryAll({ filter: ({ offset }) => offset === 7 });
+    }
+    const results = await Array.fromAsync(letters.removeEach(readBeforeRetry()));
     expect(results.filter(([, isRemoved]) => !isRemoved).map(([{ offset }]) => offset)).toEqual([7]);
     expect([results.length, removals.requests, await dead()]).toEqual([200, 1, 0]);
   }));
