@@ -25,14 +25,17 @@ export function withDedupFlags(command: Command): Command {
     )
     .option(
       '--dedup-window <duration>',
-      'how long the key stays taken, like 90s or 1h, up to 7d (default: 5m, and for a delayed job until it starts)',
+      'how long the key stays taken, like 90s or 1h, up to 7d (default: 5m, and for a job until it starts)',
       windowMsOf,
     )
     .option(
       '--dedup-until-finished-by <group>',
       'the key is also free once this consumer group has finished its message; needs --dedup-window',
     )
-    .option('--replace', 'store the job, and remove the one that has its --dedup-key, unless that runs')
+    .option(
+      '--replace',
+      'store the job, and remove the one that has its --dedup-key; a running one gets no further attempt',
+    )
     .option('--group <group>', "the workers whose job has the key (default: the topic's only group of workers)");
 }
 

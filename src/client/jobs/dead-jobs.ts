@@ -44,9 +44,7 @@ export class DeadJobs {
   }
 
   async retry(job: JobId): Promise<boolean> {
-    // It also checks the argument and the permissions, so it is asked for a key, too.
-    const state = await this.#state(job);
-    const letter = typeof job === 'string' ? await this.#letterOf(state) : await this.#newestWith(job.dedupKey);
+    const letter = await this.#letterOf(await this.#state(job));
     if (letter === null) return false;
     const outcome = await this.#letters.retry(letter);
     if (outcome instanceof LedgerError) throw outcome;
@@ -78,16 +76,6 @@ export class DeadJobs {
 
   async #letterOf(state: JobState | null): Promise<DeadLetter | null> {
     return state?.letter === undefined ? null : this.#letters.get(state.letter).catch(nullIf('MESSAGE_NOT_FOUND'));
-  }
-
-  /**
-   * A dead letter does not keep its key, so the letters are read. A retried one counts, or a repeated call would go on
-   * to an older job.
-   */
-  #newestWith(key: string): Promise<DeadLetter | null> {
-    return this.#letters.findNewest(
-      ({ origin, message }) => origin.topic === this.#topic && message.hasSoundProperties && message.dedupKey === key,
-    );
   }
 }
 

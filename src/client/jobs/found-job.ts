@@ -3,7 +3,6 @@ import type { Admin } from '../admin/admin.ts';
 import type { ReceivedMessage } from '../message.ts';
 import type { JobState } from '../results/job-state.ts';
 import { isTypedTopic, nameOf, type TypedTopic } from '../typed/typed-topic.ts';
-import type { JobId } from './job-ref.ts';
 
 /** The result of get(): the state of a job, and the job itself. */
 export interface FoundJob<Data = unknown> extends JobState {
@@ -31,13 +30,11 @@ export async function findJob(
   admin: Admin,
   group: string,
   topic: string | TypedTopic,
-  job: JobId,
+  msgId: string,
 ): Promise<FoundJob | null> {
-  // A key is resolved once, so that state and body are those of one job.
-  const msgId = typeof job === 'string' ? job : (await admin.jobStates(topic, job))?.msgId;
-  const state = msgId === undefined ? null : await admin.jobState(group, nameOf(topic), msgId);
+  const state = await admin.jobState(group, nameOf(topic), msgId);
   // Brokers still return a removed job's message while another group has it.
-  if (msgId === undefined || state === null || state.state === 'removed') return null;
+  if (state === null || state.state === 'removed') return null;
   try {
     const message = await admin
       .message(msgId)

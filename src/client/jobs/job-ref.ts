@@ -3,9 +3,7 @@ import { refused, text } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import { isPromiseLike } from '../promise-like.ts';
 
-/**
- * Names a job: the `msgId` from send(), or a deduplication key that is taken. A free key names its newest dead letter.
- */
+/** Names a job: the `msgId` from send(), or a deduplication key, which names its newest job. */
 export type JobId = string | { readonly dedupKey: string };
 
 /** A JobId, or anything with the job's `msgId`: the result of add(), a listed job, or the job that a handler gets. */

@@ -69,8 +69,8 @@ const newestJob = map({
 export type NewestJob = Value<typeof newestJob>;
 
 /**
- * Finds the last job that has taken a key, for `group` or with a window, even if the key is free again. From feature
- * level 12 on.
+ * Finds the last job that has taken a key, for `group` or with a window, even if the key is free again. An empty
+ * `group` stands for all. From feature level 12 on.
  */
 export const dedupKeyNewest = operation(207, {
   needs: { topic: 'Sub' },

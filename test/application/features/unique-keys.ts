@@ -37,11 +37,11 @@ export const uniqueKeys: Feature<{ readonly flag?: string }> = {
     assert.equal(after.fate, dedupUntil === undefined ? 'unstored' : 'finished');
     if (after.fate === 'finished') await stage.untilRun('finished', after);
 
-    // The web server may only send, so the first of these goes on if it waits already.
-    const due = await stage.add({}, { ...options, replace: true });
+    const replaced = await stage.add({}, { ...options, replace: true, delayMs: HOUR_MS });
     const next = await stage.add({}, { ...options, replace: true });
-    assert.deepEqual([due.fate, next.fate], ['finished', 'finished']);
-    await stage.untilRun('finished', due, next);
+    replaced.fate = 'removed';
+    assert.equal(next.fate, 'finished');
+    await stage.untilRun('finished', next);
   },
   async beforeDays(stage) {
     const dedupKey = stage.unique();

@@ -1,4 +1,5 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { NewestJobs } from '../../../src/broker/dedup/newest-jobs.ts';
 import { Locator } from '../../../src/broker/jobs/lists/candidates.ts';
 import { ClientCore } from '../../../src/client/client-core.ts';
 import { encodeAfter } from '../../../src/client/results/after-list.ts';
@@ -105,8 +106,30 @@ describe.each([[['a']], [['a', 'b']]])('with the broker groups %j', (brokerNames
 
       expect(await find()).toMatchObject({ msgId, groups: [{ group: 'mails', state: 'deadLetter' }] });
       await mails.remove(msgId);
-      expect(await find()).toBeNull();
+      expect(await find()).toMatchObject({ msgId, groups: [{ state: 'removed' }] });
     }));
+
+  test.each([{ dedupUntil: 'finished' }, { dedupWindowMs: 500 }] as const)(
+    'with %j, a key names its newest job, and retryAll() leaves the older letter',
+    (kind) =>
+      simulate(1, brokerNames, async (cluster) => {
+        const { app, mails, recover, bodies } = await outage(cluster);
+        const key = { dedupKey: 'export-7' };
+        const old = await mails.add('old', { ...key, ...kind });
+        await mails.add('other', { dedupKey: 'export-8', ...kind });
+        await recover();
+        const { msgId } = await mails.add('new', { ...key, ...kind });
+        await cluster.sleep(1_000);
+
+        expect(await mails.get(key)).toMatchObject({ msgId, state: 'finished' });
+        expect(await app.admin().jobStates('mails', key)).toMatchObject({ msgId });
+        expect([await mails.retry(key), await mails.remove(key)]).toEqual([false, false]);
+        const error = { code: 'KEY_TAKEN', message: expect.stringContaining(msgId) };
+        expect(await mails.retryAll()).toMatchObject({ retried: 1, refused: [{ msgId: old.msgId, error }] });
+        await mails.idle();
+        expect([bodies(), await mails.retry(old)]).toEqual([['new', 'other'], true]);
+      }),
+  );
 
   test('"retry all" after a second outage leaves out the jobs of the first', () =>
     simulate(1, brokerNames, async (cluster) => {
@@ -133,7 +156,7 @@ describe.each([[['a']], [['a', 'b']]])('with the broker groups %j', (brokerNames
         await expect(mails.retry(old.msgId)).rejects.toMatchObject(error);
         expect(await mails.retryAll()).toMatchObject({ retried: 0, refused: [{ msgId: old.msgId, error }] });
         await cluster.sleep(3_000);
-        expect(await mails.retry({ dedupKey: 'customer-7' })).toBe(true);
+        expect(await mails.retry(old.msgId)).toBe(true);
         expect(await add('third')).toMatchObject({ duplicate: true, msgId: old.msgId });
         await cluster.sleep(3_000);
         expect([await mails.retry({ dedupKey: 'customer-7' }), bodies()]).toEqual([false, ['new', 'old']]);
@@ -176,6 +199,23 @@ describe.each([[['a']], [['a', 'b']]])('with the broker groups %j', (brokerNames
     }),
   );
 });
+
+test('of two letters whose key the index has lost, retryAll() runs the newer one', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const { mails, recover, bodies } = await outage(cluster);
+    for (const body of ['old', 'new']) {
+      await mails.add(body, { dedupKey: 'k', replace: true });
+      await cluster.sleep(1_000);
+    }
+    await recover();
+    const find = vi.spyOn(NewestJobs.prototype, 'find').mockResolvedValue({ deletedUntilMs: 0 });
+    onTestFinished(() => find.mockRestore());
+
+    expect((await mails.get({ dedupKey: 'k' }))?.message.text()).toBe('new');
+    expect(await mails.retryAll()).toMatchObject({ retried: 1, refused: [{ error: { code: 'KEY_TAKEN' } }] });
+    await mails.idle();
+    expect(bodies()).toEqual(['new']);
+  }));
 
 test('retryAll() leaves the letters of other topics, and refuses a condition that it does not know', () =>
   simulate(1, ['a'], async (cluster) => {

@@ -114,7 +114,7 @@ test('a typed topic takes keys, send() names the stored message, and wrong optio
     );
   }));
 
-test('a key finds its dead letter until a newer job takes it, and removes it', () =>
+test('a key finds its dead letter until a newer job takes it, and removes only the newest job', () =>
   simulate(21, ['a', 'b'], async (cluster) => {
     const queue = await queueOf(cluster);
     const job = { dedupKey: 'export-7' };
@@ -126,6 +126,10 @@ test('a key finds its dead letter until a newer job takes it, and removes it', (
     await queue.pause();
     await queue.add('x', { ...job, dedupUntil: 'finished' });
     expect([(await queue.state(job))?.state, await queue.remove(job)]).toEqual(['waiting', true]);
-    expect([await queue.remove(job), await queue.state(job), await queue.remove(job)]).toEqual([true, null, false]);
-    expect((await queue.counts()).deadLetter).toBe(1);
+    expect([await queue.remove(job), (await queue.state(job))?.state, await queue.remove(job)]).toEqual([
+      true,
+      'removed',
+      true,
+    ]);
+    expect((await queue.counts()).deadLetter).toBe(2);
   }));

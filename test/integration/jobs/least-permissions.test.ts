@@ -68,19 +68,16 @@ describe('a user who may only send', { timeout: 60_000 }, () => {
     expect(await admin.jobs(name).state(job)).toMatchObject({ state: 'waiting' });
   });
 
-  test.each([
-    ['sender', 'waiting'],
-    ['admin', 'removed'],
-  ] as const)('replaces a delayed job, but no waiting one: after a %s that is %s', async (user, state) => {
-    const name = `q-replace-${user}`;
+  test('replaces a delayed job and a waiting one', async () => {
+    const name = 'q-replace';
     await admin.admin().createTopic(name);
-    const queue = (user === 'sender' ? sender : admin).jobs(name);
+    const queue = sender.jobs(name);
     const key = { dedupKey: 'k', replace: true };
     const added = [await queue.add('delayed', { ...key, delayMs: 3_600_000 }), await queue.add('waiting', key)];
     added.push(await queue.add('last', key));
 
     const states = await Promise.all(added.map(async (job) => (await admin.jobs(name).state(job))?.state));
-    expect(states).toEqual(['removed', state, 'waiting']);
+    expect(states).toEqual(['removed', 'removed', 'waiting']);
   });
 
   test.each([

@@ -70,6 +70,90 @@ test('of calls that are not awaited, and within a bulk, the last one wins', () =
     expect(ran.sort((a, b) => (a < b ? -1 : 1))).toEqual(['bulk 38', 'bulk 39', 'call 39']);
   }));
 
+test('the last call wins whatever its priority, even if the client closes at once', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const app = cluster.client();
+    const mails = app.jobs('mails');
+    await mails.create({ priorities: 3 });
+    const calls = [1, 1, 2, 0, 2, 2, 1].map((priority, i) => mails.add(`call ${i}`, { ...REPLACING, priority }));
+    await app.close();
+    await Promise.all(calls);
+
+    const other = cluster.client().jobs('mails');
+    expect([(await other.get(KEY))?.message.text(), await other.counts()]).toMatchObject(['call 6', { waiting: 1 }]);
+  }));
+
+describe('a job that is replaced while it runs', () => {
+  const QUICK = { retryBackoffBaseMs: 100, onError() {} };
+
+  test.each([
+    ['fails', true, 'removed', ['old', 'new']],
+    ['is postponed', true, 'removed', ['old', 'new']],
+    ['finishes', true, 'finished', ['old', 'new']],
+    ['fails', 'waiting', 'finished', ['old', 'old', 'new']],
+  ] as const)('and then %s is, with replace: %s, %s', (end, replace, state, expected) =>
+    withQueue(async (mails, cluster) => {
+      const ran: string[] = [];
+      const ordered = { ...KEY, orderingKey: 'a' };
+      const old = await mails.add('old', ordered);
+      await mails.work(
+        async (job) => {
+          if (ran.push(job.text()) > 1) return;
+          // The reservation is renewed meanwhile.
+          await cluster.sleep(15_000);
+          if (end === 'fails') throw new Error('later');
+          if (end === 'is postponed') await job.giveBack(DAY_MS);
+        },
+        { ...QUICK, ordered: 'key' },
+      );
+      await cluster.sleep(1_000);
+      await mails.add('new', { ...ordered, replace });
+
+      await cluster.sleep(16_000);
+      expect([ran, (await mails.state(old))?.state]).toEqual([expected, state]);
+    }),
+  );
+
+  test('does not come again after the death of its worker, unlike its neighbour', () =>
+    withQueue(async (mails, cluster) => {
+      const [old] = await mails.addMany([
+        { body: 'old', orderingKey: 'a', ...KEY },
+        { body: 'neighbour', orderingKey: 'a' },
+      ]);
+      const script = cluster.client().popConsumer({ group: 'mails', topic: 'mails', invisibleMs: 5_000 });
+      expect(await script.pop(2)).toHaveLength(2);
+      await mails.add('new', REPLACING);
+
+      const ran = await ranBy(mails);
+      await cluster.sleep(20_000);
+      expect([ran, (await mails.state(old ?? ''))?.state]).toEqual([['new', 'neighbour'], 'removed']);
+    }));
+
+  test.each(['add()', 'addMany()', 'a batch', 'pop()'])('keeps its retries if it adds the successor: %s', (way) =>
+    simulate(1, ['a'], async (cluster) => {
+      const app = cluster.client();
+      const mails = app.jobs('mails');
+      await mails.create();
+      const old = await mails.add('old', KEY);
+      const next = { ...REPLACING, delayMs: DAY_MS };
+      const handler = async (): Promise<void> => {
+        await (way === 'addMany()' ? mails.addMany([{ body: 'next', ...next }]) : mails.add('next', next));
+        throw new Error('later');
+      };
+
+      const slow = { retryBackoffBaseMs: 10 * MINUTE_MS, onError() {} };
+      if (way === 'pop()') {
+        const [job] = await app.popConsumer({ group: 'mails', topic: 'mails', ...slow }).pop(1);
+        await handler().catch((error) => job?.fail(error));
+      } else {
+        await (way === 'a batch' ? mails.work({ batchHandler: handler, ...slow }) : mails.work(handler, slow));
+      }
+      await cluster.sleep(5_000);
+      expect(await mails.state(old)).toMatchObject({ state: 'retrying' });
+    }),
+  );
+});
+
 test('a debounce keeps cancellations only for its delay', () =>
   withQueue(async (mails, cluster) => {
     for (const _ of range(200)) {
@@ -167,17 +251,47 @@ test('replace is refused where it cannot be obeyed', () =>
   }));
 
 describe('without options', () => {
-  test('a key counts once, and a backlog holds none beyond its window', () =>
+  test('a key counts once, and a backlog keeps it unless it has a window', () =>
     withQueue(async (mails, cluster) => {
       const admin = cluster.client().admin();
       const keys = async () => (await admin.topics(['mails'])).map(({ dedup }) => dedup?.keys);
-      await mails.addMany(range(50).map((i) => ({ body: 'x', dedupKey: `k${i}` })));
+      await mails.addMany(
+        range(50).map((i) => ({ body: 'x', dedupKey: `k${i}`, ...(i >= 20 && { dedupWindowMs: MINUTE_MS }) })),
+      );
       expect(await keys()).toEqual([50]);
 
       await cluster.sleep(6 * MINUTE_MS);
       await mails.add('x', KEY);
       await cluster.sleep(5_000);
-      expect(await keys()).toEqual([1]);
+      expect(await keys()).toEqual([21]);
+      expect(await mails.add('x', { dedupKey: 'k0' })).toMatchObject({ duplicate: true });
+    }));
+
+  test('a full table refuses new keys, serves the old ones, and has room when the jobs have run', () =>
+    withQueue(async (mails) => {
+      const { maxJobKeys } = StateLimits;
+      Object.assign(StateLimits, { maxJobKeys: 50 });
+      onTestFinished(() => void Object.assign(StateLimits, { maxJobKeys }));
+      await mails.addMany(range(40).map((i) => ({ body: 'x', dedupKey: `k${i}` })));
+
+      await expect(mails.add('x', KEY)).rejects.toThrow('unfinished jobs with a dedupKey');
+      expect(await mails.add('x', { dedupKey: 'k0' })).toMatchObject({ duplicate: true });
+      await mails.add('x', { dedupKey: 'k1', replace: true });
+      const ran = await ranBy(mails);
+      await mails.idle();
+      expect([ran.length, (await mails.add('x', KEY)).duplicate]).toEqual([40, false]);
+    }));
+
+  test('the retry of a dead letter has its key again, so it can be replaced', () =>
+    withQueue(async (mails) => {
+      const old = await mails.add('old', KEY);
+      const worker = await mails.work(() => Promise.reject(new NonRetryableError('never')), { onError() {} });
+      await mails.idle();
+      await worker.close();
+
+      await mails.retry(old);
+      await mails.add('new', REPLACING);
+      expect(await mails.state(old)).toMatchObject({ state: 'removed' });
     }));
 
   test('a delayed job keeps its key until it starts, so its handler can add a successor', () =>
@@ -208,7 +322,8 @@ describe('without options', () => {
     test.each<[AddOptions, boolean]>([
       [{ delayMs: DAY_MS }, true],
       [{ delayMs: 1 }, true],
-      [{}, false],
+      [{}, true],
+      [{ dedupWindowMs: MINUTE_MS }, false],
       [{ delayMs: DAY_MS, dedupWindowMs: MINUTE_MS }, false],
     ])('the key of a job with %j is free: %s', (options, isFree) =>
       withQueue(async (mails, cluster) => {

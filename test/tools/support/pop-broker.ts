@@ -16,8 +16,9 @@ const TURNS = 40;
 export class PopBroker extends BrokerHarness {
   #sent = 0;
 
-  constructor(queues = 1, segmentBytes?: number, limits: Partial<BrokerLimits> = {}) {
+  constructor(queues = 1, segmentBytes?: number, limits: Partial<BrokerLimits> = {}, featureLevel?: number) {
     super(limits, segmentBytes);
+    if (featureLevel !== undefined) this.featureLevel.announcedLevel = () => featureLevel;
     this.replica.leadReady();
     this.replica.settle();
     this.ask(this.session(), Op.topicPut, newTopic(this, 'T', { queues }));

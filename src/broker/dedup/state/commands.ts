@@ -19,7 +19,8 @@ export const JOB_KEY_COMMANDS = {
   jobKeysSweep: command(204, LevelOf.jobKeys, {}),
   /**
    * If the next guarded batch has this checksum, its jobs replace those that have their keys. `mayRemoveQueued` has a
-   * bit for each message; without it, only a delayed job is removed.
+   * bit for each message; without it, only a delayed job is removed. Only leaders of 0.8.0 leave a bit out, for a sender
+   * without Sub on the group.
    */
   jobsReplace: command(166, LevelOf.replacedJobs, { checksum: number, mayRemoveQueued: number }),
 };

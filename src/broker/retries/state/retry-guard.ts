@@ -1,14 +1,16 @@
 import { findMessageProperty } from '../../../protocol/batch-keys.ts';
-import { dedupGroupOf } from '../../../protocol/dedup.ts';
+import { dedupGroupOf, dedupJobOf } from '../../../protocol/dedup.ts';
 import { RetryDrop, retriedLetterOf } from '../../../protocol/letter-retry.ts';
 import { dlqTopicOf } from '../../../protocol/names.ts';
 import { Property } from '../../../protocol/properties.ts';
 import type { AppliedEntry } from '../../../replica/types.ts';
 import type { BatchGuard, GuardedBatch, GuardVerdict } from '../../produce/state/guards.ts';
+import { LevelOf } from '../../settings/state/feature-level.ts';
 import type { OffsetShift } from '../../shift/state.ts';
 import type { Retries } from './retries.ts';
 
 interface Sources {
+  readonly featureLevel: number;
   readonly retries: Retries;
   readonly shift: OffsetShift;
   readonly dedupKeys: BatchGuard;
@@ -68,10 +70,11 @@ export class RetryGuard implements BatchGuard {
   }
 
   /**
-   * A key that only has a window says nothing about running jobs, and neither does one that follows the job in another
-   * group.
+   * The key of a message that is no job says nothing about running jobs, and neither does one that follows the job in
+   * another group.
    */
   #keysOf(batch: Uint8Array, group: string): BatchGuard | null {
+    if (this.#state.featureLevel >= LevelOf.lastingKeys && dedupJobOf(batch, 0) === group) return this.#state.jobKeys;
     if (dedupGroupOf(batch, 0) !== group) return null;
 
     const hasDedupUntil = findMessageProperty(batch, 0, Property.dedupUntil) !== null;

@@ -12,6 +12,15 @@ type Keyed = Pick<AnyMessage, 'topic' | 'orderingKey' | 'dedupKey' | 'queue'>;
 /** Resolves when a call has no unsent messages: with null, or with the error of those that it has given up. */
 type Sending = Promise<LedgerError | null>;
 
+/** The last job with a deduplication key that is not answered yet. */
+interface Unanswered {
+  readonly priority: number;
+  /** What it has to wait for; null: nothing. */
+  readonly earlier: Sending | null;
+  /** Resolves when it and all earlier jobs of its key are answered. */
+  readonly answered: Sending;
+}
+
 /** What the bulks of a client have in common. */
 export interface ClientBulks extends BulkLoad {
   /** One for each call with unsent messages. */
@@ -35,6 +44,8 @@ export class CallOrder {
   /** By topic and key: the last call that has unsent messages. */
   readonly #lastSendings = new Map<string, Sending>();
   readonly #sendings = new Set<Sending>();
+  /** By topic and deduplication key. */
+  readonly #unanswered = new Map<string, Unanswered>();
 
   constructor(clock: Clock, router: Router, ofClient: ClientBulks) {
     this.#clock = clock;
@@ -57,19 +68,49 @@ export class CallOrder {
    * @throws LedgerError BUSY if too many calls wait
    */
   behind<Result>(target: OrderedTarget, item: Keyed, send: () => Promise<Result>): Promise<Result> {
+    return this.#after(target, this.#earlier(target, [item]), this.#keysOf(target, [item]), send);
+  }
+
+  /**
+   * Keeps the order of the jobs with one deduplication key, which decides which of them stays. Each priority is a queue
+   * with its own batches, so a job waits for the answers to earlier ones with another priority.
+   * @throws LedgerError BUSY if too many calls wait
+   */
+  acrossPriorities<Result>(target: OrderedTarget, job: AnyMessage, send: () => Promise<Result>): Promise<Result> {
+    const key = `${nameOf(job.topic)} ${job.dedupKey}`;
+    const priority = job.priority ?? 0;
+    const last = this.#unanswered.get(key);
+    const earlier = (last?.priority === priority ? last.earlier : last?.answered) ?? null;
+    const result = earlier === null ? send() : this.#after(target, new Set([earlier]), [], send);
+
+    const answered = Promise.all([result.then(() => null, timeoutOf), last?.answered]).then(([failure]) => {
+      if (this.#unanswered.get(key)?.answered === answered) this.#unanswered.delete(key);
+      return failure;
+    });
+    this.#unanswered.set(key, { priority, earlier, answered });
+    return result;
+  }
+
+  /** @param keys with which later calls wait for this one */
+  #after<Result>(
+    target: OrderedTarget,
+    earlier: ReadonlySet<Sending>,
+    keys: readonly string[],
+    send: () => Promise<Result>,
+  ): Promise<Result> {
     return new Promise((resolve, reject) => {
-      const sending = failureOf(this.#admit(target, [item])).then((failure) => {
+      const sending = failureOf(this.#admit(target, earlier)).then((failure) => {
         if (failure === null) resolve(send());
         else reject(failure);
         return failure;
       });
-      void this.#hold(this.#keysOf(target, [item]), sending);
+      void this.#hold(keys, sending);
     });
   }
 
   /** @returns the result of each message @throws LedgerError BUSY if too many calls wait */
   async many(target: OrderedTarget, items: readonly BulkItem[]): Promise<PromiseSettledResult<SendResult>[]> {
-    const earlier = this.#admit(target, items);
+    const earlier = this.#admit(target, this.#earlier(target, items));
     const bulk = new Bulk(this.#clock, this.#ofClient, target, items);
     const sending =
       earlier.size === 0
@@ -82,8 +123,7 @@ export class CallOrder {
   }
 
   /** @returns the calls to wait for */
-  #admit(target: OrderedTarget, items: readonly (Keyed | LedgerError)[]): ReadonlySet<Sending> {
-    const earlier = this.#earlier(target, items);
+  #admit(target: OrderedTarget, earlier: ReadonlySet<Sending>): ReadonlySet<Sending> {
     if (earlier.size > 0 && this.#sendings.size >= PRODUCER_DEFAULTS.maxWaitingSends)
       throw new LedgerError(
         'BUSY',
@@ -126,6 +166,12 @@ export class CallOrder {
     }
     return [...keys];
   }
+}
+
+/** The error for the jobs behind one that has failed; null if that failure says nothing about them. */
+function timeoutOf(error: unknown): LedgerError | null {
+  if (!(error instanceof LedgerError) || !['RETRIES_EXHAUSTED', 'OUTCOME_UNKNOWN'].includes(error.code)) return null;
+  return new LedgerError('RETRIES_EXHAUSTED', 'not sent, because an earlier job with its dedupKey has failed', [error]);
 }
 
 /**

@@ -49,6 +49,21 @@ scenario('a job replaces the one with its key, but not under an Idempotency-Key'
   expect(await take('max=9')).toMatchObject([{ body: 'last' }]);
 });
 
+for (const [replace, bodies] of [
+  ['true', ['new']],
+  ['waiting', ['new', 'old']],
+] as const)
+  scenario(`replace=${replace} decides whether a running job comes again`, async ({ http, take }) => {
+    await http.call('POST videos/jobs?dedupKey=k', 'old');
+    const [old] = await take();
+    await http.call(`POST videos/jobs?dedupKey=k&replace=${replace}`, 'new');
+    expect(await http.call(`POST videos/attempts/${old?.receipt}/return`)).toMatchObject({ status: 204 });
+
+    const taken = [...(await take('max=9')), ...(await take('max=9'))];
+    expect(taken.map(({ body }) => body).sort()).toEqual(bodies);
+    expect(await http.call(`POST videos/jobs?replace=${replace}`, 'keyed', KEYED)).toMatchObject({ status: 400 });
+  });
+
 scenario('a bulk with a key twice in an object stores nothing', async ({ videos, http }) => {
   for (const [bulk, name] of [
     ['{"jobs":[{"body":1}],"jobs":[{"body":2}]}', 'jobs'],

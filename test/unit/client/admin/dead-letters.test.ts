@@ -130,8 +130,7 @@ describe('dead letters of all broker groups', () => {
   test('the newest ones are found across a long gap in few requests', async () => {
     const { deadLetters, requests } = withGap(1_000_000, 'from the start');
     expect((await deadLetters.newest()).letters.map(({ offset }) => offset)).toEqual([999_999, 0]);
-    expect(await deadLetters.findNewest(({ offset }) => offset === 0)).toMatchObject({ offset: 0 });
-    expect(requests.length).toBeLessThan(400);
+    expect(requests.length).toBeLessThan(200);
   });
 
   test('one by its place or its id; a message that died twice is the later one', async () => {

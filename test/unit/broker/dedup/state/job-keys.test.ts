@@ -96,6 +96,36 @@ describe('a replacing job', () => {
     queue.restart();
     expect(queue.add([keyed('k')])).toBe(expected);
   });
+
+  test.each([
+    [14, true],
+    [15, false],
+  ])('at level %i, leaves a running job its retry: %s, also across a snapshot', async (featureLevel, comesAgain) => {
+    const queue = new Queue(1, undefined, {}, featureLevel);
+    queue.op = Op.sendReplacing;
+    queue.add([keyed('k')]);
+    const popped = await queue.pop(queue.client);
+    queue.add([[...keyed('k'), [Property.endsRunning, '1']]], LATER);
+    queue.restart();
+
+    queue.change(queue.client, popped, 0, { state: 'failed' });
+    expect(queue.machine.pop.isPopping('g')).toBe(comesAgain);
+  });
+});
+
+test.each([
+  [14, 'stored'],
+  [15, 'duplicate'],
+])('at level %i, the repetition of a job that has waited beyond its window is %s', (featureLevel, expected) => {
+  const queue = new Queue(1, undefined, {}, featureLevel);
+  const plain: PropertyList = [
+    [Property.dedupKey, 'k'],
+    [Property.dedupJob, 'g'],
+  ];
+  queue.op = Op.sendDeduplicated;
+  queue.add([plain]);
+  queue.pass(DAY);
+  expect(queue.add([plain])).toBe(expected);
 });
 
 describe('a key that follows its job', () => {

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
-import type { ClientCore } from '../../../src/client/client-core.ts';
-import { findNewestJob } from '../../../src/client/results/newest-job.ts';
+import { GroupPort } from '../../../../src/client/admin/group-port.ts';
+import { newestIndexed } from '../../../../src/client/admin/job-by-key.ts';
+import type { ClientCore } from '../../../../src/client/client-core.ts';
 
 test.each([
   ['names a job if the other broker group still has its log of that time', 200, 'A'],
@@ -11,8 +12,8 @@ test.each([
     b: { deletedUntilMs },
   };
   const core = {
-    router: { find: async () => ({ route: { placement: [{ brokerName: 'a' }, { brokerName: 'b' }] } }) },
     askLeader: async (brokerName: 'a' | 'b') => ({ body: answers[brokerName] }),
   } as unknown as ClientCore;
-  expect((await findNewestJob(core, { topic: 'T', group: 'T', dedupKey: 'k' }))?.msgId).toBe(msgId);
+  const port = new GroupPort(core).only(['a', 'b']);
+  expect((await newestIndexed(port, { topic: 'T', group: 'T', key: 'k' }))?.msgId).toBe(msgId);
 });
