@@ -28,6 +28,12 @@ export interface OutcomeStore<Tx> {
    */
   decide(msgId: string, waitMs?: number): Promise<'commit' | 'rollback'>;
   /**
+   * Stores `proposal` as the id of the table, unless it has one. With this method, each half message names its table,
+   * and producers with another table do not roll it back.
+   * @returns the id of the table, which prune() must keep
+   */
+  tableId?(proposal: string): Promise<string>;
+  /**
    * Whether the table was created after this time, in ms since 1970. An earlier table may have had the outcome of a
    * message from then.
    */
@@ -61,6 +67,13 @@ export const CREATION_ID = 'table created';
 /** @param table quoted */
 export const creationRow = (table: string): string =>
   `INSERT INTO ${table} (msg_id, outcome) VALUES ('${CREATION_ID}', 'none') ON CONFLICT DO NOTHING`;
+
+/**
+ * The id of the row whose outcome is the table's random id. The first send or check inserts it, so a table that was
+ * created by hand gets one, and copies of an unused database get different ones. Its time is in the year 9999, so that
+ * no producer prunes it, even one of a release that does not know this row.
+ */
+export const TABLE_ID = 'table id';
 
 /** The row with the note of a message has this after its id. Its outcome is the ids, separated by spaces. */
 export const NOTE_SUFFIX = ' passes';

@@ -9,6 +9,7 @@ import {
   OUTCOMES_TABLE,
   type OutcomeStore,
   type Pass,
+  TABLE_ID,
   withPassed,
 } from './outcome-store.ts';
 
@@ -36,6 +37,14 @@ export class SqliteOutcomes<D extends SqliteDatabase> implements OutcomeStore<D>
       ) WITHOUT ROWID`,
     );
     this.#transactions.changeNow(creationRow(this.#table));
+  }
+
+  async tableId(proposal: string): Promise<string> {
+    const insert = `INSERT INTO ${this.#table} (msg_id, outcome, decided_at_s) VALUES (?, ?, strftime('%s', '9999-01-01')) ON CONFLICT DO NOTHING`;
+    await this.#transactions.change(insert, TABLE_ID, proposal);
+
+    const select = `SELECT outcome FROM ${this.#table} WHERE msg_id = ?`;
+    return (await this.#transactions.first<{ readonly outcome: string }>(select, TABLE_ID)).outcome;
   }
 
   isCreatedAfter(timeMs: number): Promise<boolean> {

@@ -116,3 +116,24 @@ test("racing producers that prepare under the lock deliver in the database's ord
   const { saved, delivered } = await orders();
   expect([saved.length, delivered]).toEqual([120, saved]);
 });
+
+test.each([
+  ['READ COMMITTED', 1],
+  ['REPEATABLE READ', 0],
+  ['SERIALIZABLE', 0],
+])('at %s, a transaction never passes one that has committed since its start', async (level, notes) => {
+  const store = new PostgresOutcomes(pool);
+  const id = `t${topics++}`;
+  const tx = await pool.connect();
+  await tx.query(`BEGIN ISOLATION LEVEL ${level}; SELECT FROM visits`);
+  await pool.query(store.statement(`${id}-committed`));
+  await tx.query(store.statement(id, [`${id}-committed`, `${id}-open`]));
+  const readLocks = await tx.query(
+    "SELECT FROM pg_locks WHERE mode = 'SIReadLock' AND relation::regclass::text LIKE 'ledgermq_outcomes%'",
+  );
+  await tx.query('COMMIT');
+  tx.release();
+
+  expect(await store.passes(id)).toEqual([{ passing: id, passed: [`${id}-open`] }].slice(0, notes));
+  expect([await store.has(id, 'commit'), readLocks.rowCount]).toEqual([true, 0]);
+});

@@ -319,6 +319,14 @@ describe('the outcomes', () => {
     expect(await own.isCreatedAfter(0)).toBe(false);
   });
 
+  test('stores that start together agree on the id of their table, which outlasts pruning', async () => {
+    const own = new PostgresOutcomes(pool, { table: 'named.outcomes' });
+    await own.createTable();
+    const ids = await Promise.all(['a', 'b', 'c'].map((proposal) => own.tableId(proposal)));
+    await own.prune(0, 9);
+    expect(new Set([...ids, await own.tableId('d')]).size).toBe(1);
+  });
+
   test('a store that has waited for another finds the schema that the other has created', async () => {
     const two = new pg.Pool({ host: postgres.host, user: 'postgres', max: 2 });
     onTestFinished(() => two.end());

@@ -318,3 +318,50 @@ test('a store does not take an existing table for a young one', async () => {
   database.exec('DELETE FROM ledgermq_outcomes');
   expect(await new SqliteOutcomes(database).isCreatedAfter(0)).toBe(false);
 });
+
+/** Prepares a message, and leaves the producer group before the outcome is reported. */
+async function abandon(topic: string, database: DatabaseSync, isCommitted: boolean): Promise<void> {
+  const client = open();
+  await client.admin().createTopic(topic, { queues: 1 });
+  const store = new SqliteOutcomes(database);
+  vi.spyOn(store, 'decide').mockRejectedValue(new Error('down'));
+  vi.spyOn(store, 'has').mockRejectedValue(new Error('down'));
+
+  await using producer = client.databaseProducer({ group: topic, store, onError: () => {} });
+  const sent = producer.sendInOwnTransaction(async (prepare) => {
+    const statement = await prepare({ topic, body: '' }, { checkImmunityTimeInSeconds: 1 });
+    if (isCommitted) database.exec(statement);
+  });
+  await expect(sent).rejects.toThrow('OUTCOME_UNKNOWN');
+}
+
+test.for([
+  ['committed work', true, ''],
+  ['work that was not committed', false, ''],
+  ['committed work whose table has lost its id', true, "DELETE FROM ledgermq_outcomes WHERE msg_id = 'table id'"],
+] as const)('only its own table answers the check for %s', async ([, isCommitted, change]) => {
+  const topic = `t${topics++}`;
+  const database = new DatabaseSync(':memory:');
+  const otherStore = new SqliteOutcomes(new DatabaseSync(':memory:'));
+  await abandon(topic, database, isCommitted);
+  database.exec(change);
+  const client = open();
+  const pending = () => client.admin().pendingTransactions({ producerGroup: topic });
+
+  const onError = vi.fn();
+  const stranger = client.databaseProducer({ group: topic, store: otherStore, onError });
+  await expect.poll(() => String(onError.mock.lastCall)).toContain('another table of outcomes');
+  expect(await pending()).toHaveLength(1);
+
+  await stranger.close();
+  client.databaseProducer({ group: topic, store: new SqliteOutcomes(database) });
+  await expect.poll(pending).toHaveLength(0);
+  expect(await client.popConsumer({ group: topic, topic }).pop(10, 0)).toHaveLength(isCommitted ? 1 : 0);
+});
+
+test('the id of a table outlasts pruning', async () => {
+  const store = new SqliteOutcomes(new DatabaseSync(':memory:'));
+  await store.tableId('first');
+  expect(await store.prune(-3_600_000, 9)).toBe(1);
+  expect(await store.tableId('second')).toBe('first');
+});
