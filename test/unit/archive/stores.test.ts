@@ -95,6 +95,22 @@ describe('S3', () => {
     expect(await s3At(endpoint).list('f')).toEqual(['folder', 'object']);
   });
 
+  test('a listing keeps all folders of one CommonPrefixes, and ignores the times of objects', async () => {
+    const folders = '<CommonPrefixes><Prefix>a&amp;b/f/1/</Prefix>\n<Prefix>a&amp;b/f/2/</Prefix></CommonPrefixes>';
+    const object = '<Contents><Key>a&amp;b/f/3</Key><LastModified>2020-01-01 10:00</LastModified></Contents>';
+    const endpoint = await serve(() => [200, page(`${folders}${object}<IsTruncated>false</IsTruncated>`)]);
+    expect(await s3At(endpoint).list('f')).toEqual(['1', '2', '3']);
+  });
+
+  test('requests for objects have no query, and one that gets 408 is repeated', async () => {
+    const requests: string[] = [];
+    const store = s3At(await serve(({ method, url }) => [requests.push(`${method} ${url}`) === 1 ? 408 : 200, '']));
+    await store.put('x', new Uint8Array(1));
+    await store.get('x');
+    await store.delete('x');
+    expect(requests).toEqual(['PUT', 'PUT', 'GET', 'DELETE'].map((method) => `${method} /bucket/a%26b/x`));
+  });
+
   test.for(['', '<NextContinuationToken/>', '<NextContinuationToken>same</NextContinuationToken>'])(
     'a cut listing that cannot be continued is an error: %j',
     async (token) => {
