@@ -47,7 +47,7 @@ export const SECURITY_SETTINGS = {
     kind: 'choice',
     choices: ['open', 'observe', 'enforce'],
     default: 'open',
-    text: 'open: clients need no user and no permissions. enforce: every client must log in, and its user needs a permission for each request. observe: requests pass as with open, and the log and the metrics show what enforce would refuse. A login with a wrong password fails in every mode. The default holds only for a loopback host; with any other, you must choose.',
+    text: 'open: clients need no user and no permissions. enforce: every client must log in, and its user needs a permission for each request. observe: requests pass as with open, and the log and the metrics show what enforce would refuse. A login with a wrong password fails in every mode. The default holds only for a loopback host, and refuses clients that come through a proxy; otherwise you must choose.',
   },
   adminPasswordFile: file(
     'File with the password of the super user `admin`. While it is set, this user exists at this broker, whatever the stored users say: it makes the first users, and also helps if all passwords are lost. The file is read again every 30 s. After a change, the former password works for another 10 minutes.',

@@ -50,6 +50,8 @@ export interface FrameConnection {
   readonly remoteAddress: string;
   /** The header X-Forwarded-For of an accepted connection. Any client can write it. */
   readonly forwardedFor?: string | undefined;
+  /** The handshake of an accepted connection had a header that proxies add. */
+  readonly isForwarded?: boolean;
   /** Missing: the connection is not encrypted. */
   readonly tls?: TlsPeer | undefined;
   readonly bufferedBytes: number;

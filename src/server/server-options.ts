@@ -46,6 +46,8 @@ export interface ServerOptions {
   readonly access?: AccessOptions;
   /** Finds the address of a client behind a proxy. Default: that of the socket. */
   readonly clientAddress?: (socket: FrameConnection) => string;
+  /** Set while the operator has not chosen `clientAccess`: clients that come through a proxy are refused. */
+  readonly refusesForwarded?: boolean;
   /** Drained and closed with the server. Default: the client port has no routes for jobs. */
   readonly httpJobs?: HttpJobs;
 }

@@ -1,3 +1,4 @@
+import { FORWARDED_REFUSAL, isForwarded } from '../../base/forwarded.ts';
 import { hostOf } from '../../base/host-port.ts';
 import type { Clock } from '../../io/clock.ts';
 import type { GrpcCall } from '../../io/grpc.ts';
@@ -12,9 +13,11 @@ import { originProof } from '../../protocol/access/origin-proof.ts';
 import { InnerNet } from '../inner-net.ts';
 import { GatewayCluster } from './cluster.ts';
 import { GATEWAY_AGENT, type GatewayCounts } from './gateway-counts.ts';
+import { Code } from './grpc/definition/rocketmq-v2_pb.ts';
 import { Health } from './grpc/health.ts';
 import { RocketMqService } from './grpc/service.ts';
 import { clusterOfCall } from './grpc/signature.ts';
+import { RefusedRequest } from './grpc/status.ts';
 import { GatewayLogins, type LoginPorts, type SigningUsers } from './logins.ts';
 import { ProducerGroups } from './producer-groups.ts';
 import { RemotingService } from './remoting/service.ts';
@@ -48,6 +51,8 @@ export interface GatewaySettings {
   readonly maxConnections: number;
   /** As the broker's setting clientAccess. Default: open. */
   readonly access?: LoginPorts['access'];
+  /** Whether calls through a proxy for gRPC are refused. Remoting has no headers that would show a proxy. */
+  readonly refusesForwarded?: boolean;
   /** SigningKey.originKey of the brokers. Needed only for logins. */
   readonly originKey?: string;
 }
@@ -125,7 +130,10 @@ export class RocketMqGateway {
       },
     });
 
-    const clusterOf = (call: GrpcCall): Promise<GatewayCluster> => clusterOfCall(logins, call);
+    const clusterOf = (call: GrpcCall): Promise<GatewayCluster> =>
+      settings.refusesForwarded === true && isForwarded((name) => call.metadata(name))
+        ? Promise.reject(new RefusedRequest(Code.FORBIDDEN, FORWARDED_REFUSAL))
+        : clusterOfCall(logins, call);
     this.#producerGroups = new ProducerGroups(io.clock);
     const maxUnauthenticated = Math.ceil(settings.maxConnections / 2);
     const shared = { clock: io.clock, maxBodyBytes, senders: this.#senders, producerGroups: this.#producerGroups };

@@ -20,6 +20,8 @@ const WORKER = programFile('rocketMq');
 export interface RocketMqPorts {
   readonly tls: BrokerTls;
   readonly access: Pick<AccessOptions, 'signingKey'>;
+  /** See ServerOptions. */
+  readonly refusesForwarded?: boolean;
   /** Null until the broker group is formed. */
   readonly logins: () => Logins | null;
   /** Whether the gateway of any broker is connected to this one. */
@@ -58,7 +60,7 @@ export class RocketMqPort {
 
   private constructor(
     config: BrokerConfig,
-    { tls, access, logins, hasGateways }: RocketMqPorts,
+    { tls, access, refusesForwarded = false, logins, hasGateways }: RocketMqPorts,
     { clock, descriptorLimit }: PortIo,
     event: ReportEvent,
   ) {
@@ -81,6 +83,7 @@ export class RocketMqPort {
         maxBodyBytes: maxMessageBytes,
         maxConnections: descriptorShares(descriptorLimit, maxConnections).rocketmqConnections,
         access: clientAccess,
+        refusesForwarded,
         originKey: access.signingKey?.originKey ?? '',
         tls: clientTls === 'required' ? 'required' : 'optional',
       },

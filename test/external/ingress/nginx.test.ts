@@ -21,7 +21,7 @@ let endpoint: string;
 
 // The client uses TLS for all addresses, and the brokers have none. So it reaches none of them directly.
 beforeAll(async () => {
-  cluster = await TestCluster.start({ trustedProxies: HOST });
+  cluster = await TestCluster.start({ trustedProxies: HOST, clientAccess: 'open' });
   const ca = authority();
   const port = await freeBasePort(HOST, 1);
   nginx = await NginxProcess.start(port, (path) => {

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { freeBasePort } from '../../../src/cli/local/local-ports.ts';
-import { type BrokerConfig, resolveConfig } from '../../../src/config.ts';
+import { type BrokerConfig, readConfig } from '../../../src/config.ts';
 import type { Clock } from '../../../src/io/clock.ts';
 import { nodeIo } from '../../../src/io/node/io.ts';
 import type { EventFields, EventName } from '../../../src/metrics/events.ts';
@@ -38,7 +38,7 @@ export class OneBroker {
   ): Promise<OneBroker> {
     const directory = mkdtempSync(join(tmpdir(), 'ledgermq-one-'));
     const port = await freeBasePort('127.0.0.1', 1);
-    const config = resolveConfig({
+    const { config, settings: inForce } = readConfig({
       flags: { port, dataDir: join(directory, 'data'), segmentBytes: '16MiB', ...settings(directory) },
     });
     const io = clock === undefined ? nodeIo() : { ...nodeIo(), clock };
@@ -46,6 +46,7 @@ export class OneBroker {
     const logger = createLogger({ level: 'silent', fields: {}, clock: io.clock, destination: undefined });
     const server = await startServer({ ...config, ...unchecked }, io, {
       logger,
+      settings: inForce,
       onEvent: (name, fields) => events.push([name, fields]),
     });
     while (server.broker?.ready !== true) await new Promise((resolve) => setTimeout(resolve, READY_POLL_MS));
