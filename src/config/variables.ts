@@ -1,4 +1,5 @@
 import { nearestName, typosBetween } from '../base/nearest.ts';
+import { rocketmqAdvice } from './rocketmq-names.ts';
 
 const PREFIX = 'LEDGERMQ_';
 /**
@@ -61,7 +62,8 @@ export function unknownVariables(
       all.map((one) => one.slice(PREFIX.length)),
     );
     const meant = nearest === null ? null : PREFIX + nearest;
-    const advice = meant === null ? '' : `; did you mean ${meant}? Otherwise unset it`;
+    const guess = meant === null ? '' : `; did you mean ${meant}? Otherwise unset it`;
+    const advice = rocketmqAdvice(name.slice(PREFIX.length)) ?? guess;
     const isTypo = meant !== null && typosBetween(name.toUpperCase(), meant) <= MAX_TYPOS;
     return [{ meant, isTypo, text: `the variable ${name} has no effect, because there is no such setting${advice}` }];
   });
