@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, expect, test, vi } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import { cli, type Ran } from '../../../unit/cli/run.ts';
 import { TestCluster } from '../../e2e/test-cluster.ts';
 
@@ -42,12 +42,26 @@ test.each([
   [' --every 1M', 'with its unit'],
   [' --cron 0_25_*_*_*', 'the hour is 25'],
   [' --cron @daily --time-zone CEST', 'Europe/Berlin'],
+  [' --cron @daily --time-zone Asia/Tokyo --start-at 2031-03-01_08:00', '--start-at "2031-03-01 08:00" has no offset'],
+  [' --end-at 2031-03-01 --cron @daily --time-zone Asia/Tokyo', '--end-at "2031-03-01" has no offset'],
   [' --cron @daily --priority 1', 'has no priorities'],
 ])('set%s is a usage error', async (flags, remedy) => {
   expect(await schedule(`set s --topic jobs${flags}`)).toMatchObject({
     exit: 2,
     stderr: expect.stringContaining(remedy),
   });
+});
+
+test.each([
+  ['UTC', '--cron @daily --start-at 2031-03-01_08:00', 0],
+  ['America/Halifax', '--cron @daily --start-at 2031-03-01_08:00', 2],
+  ['America/Halifax', '--every 1d --start-at 2031-03-01_08:00', 0],
+  ['America/Halifax', '--cron @daily --time-zone Asia/Tokyo --start-at 2031-03-01_08:00+09:00', 0],
+])('on a machine in %s, set %s exits with %i', async (zone, flags, exit) => {
+  vi.stubEnv('TZ', zone);
+  onTestFinished(() => void vi.unstubAllEnvs());
+  expect(await schedule(`set zoned --topic other ${flags}`)).toMatchObject({ exit });
+  await schedule('remove zoned --topic other');
 });
 
 test('drain moves a schedule, and the stopped replica shows its message', async () => {

@@ -77,6 +77,11 @@ describe('cron patterns as people type them', () => {
     ['0 5 30 2 *', 'never matches'],
     ['@reboot', 'the known names are'],
     ['@every 5m', 'an interval is an option of its own'],
+    ['0 5 * * * Europe/Berlin', 'the time zone is an option of its own'],
+    ['0 0 5 * * SAT CEST', 'the time zone is an option of its own'],
+    ['0 5 * * * +01:00', 'the time zone is an option of its own'],
+    ['@daily UTC', 'the time zone is an option of its own'],
+    ['0 25 * * SAT', 'the hour is 25'],
     ['CRON_TZ=Asia/Tokyo 0 5 * * *', 'the time zone is an option of its own'],
   ])('%j is refused', (cron, problem) => {
     expect(() => calendarOf({ cron })).toThrow(problem);
