@@ -1,3 +1,4 @@
+import { parseExactly } from '../../base/exact-json.ts';
 import type { ActionName, Actions } from '../api/actions.ts';
 import type { Failure } from '../api/common.ts';
 import type { PageName, Pages } from '../api/pages.ts';
@@ -90,7 +91,9 @@ async function answerOf(path: string, options: RequestInit, stop?: AbortSignal):
   const timeout = AbortSignal.timeout(TIMEOUT_MS);
   const signal = stop === undefined ? timeout : AbortSignal.any([stop, timeout]);
   try {
-    return await (await send(path, { ...options, signal })).json();
+    const response = await send(path, { ...options, signal });
+    // Results and progress may have ids of 64 bits.
+    return parseExactly(await response.text());
   } catch (error) {
     if (timeout.aborted)
       throw new RequestError({ code: 'DEADLINE_EXCEEDED', message: `No answer within ${TIMEOUT_MS / 1000} s.` });

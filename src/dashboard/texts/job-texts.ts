@@ -1,4 +1,5 @@
 import { counted } from '../../base/counted.ts';
+import { numberOf } from '../../base/exact-json.ts';
 import type { JobState, JobWait } from '../../client/results/job-state.ts';
 import type { JobProgress } from '../api/jobs.ts';
 
@@ -32,10 +33,10 @@ export function noteText(value: unknown): string {
 }
 
 export function progressOf(value: unknown): JobProgress {
-  const { done, total } = (value ?? {}) as Readonly<Record<string, unknown>>;
-  return typeof done === 'number' && typeof total === 'number' && done >= 0 && total > 0
-    ? { done, total }
-    : noteText(value);
+  const fields = (value ?? {}) as Readonly<Record<string, unknown>>;
+  const done = numberOf(fields['done']);
+  const total = numberOf(fields['total']);
+  return done >= 0 && total > 0 ? { done, total } : noteText(value);
 }
 
 /** For pages, which list the parts elsewhere. */

@@ -1,4 +1,5 @@
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { openDashboard } from '../../../../src/cli/commands/open-dashboard.ts';
 import { bodyStartOf, contentOf } from '../../../../src/dashboard/search/content.ts';
 import { LedgerClient } from '../../../../src/index.ts';
 import { cli } from '../../../unit/cli/run.ts';
@@ -192,6 +193,56 @@ test.each([
       json: { detail: expect.stringContaining(cause) },
     });
   expect(await client.jobs('unread').counts()).toMatchObject({ waiting: 0 });
+});
+
+test.each([
+  ['application/json', '{"to":'],
+  ['application/json', ''],
+  ['application/cloudevents+json; charset=utf-8', '{} {}'],
+])('%s that is not JSON gets 400, and is not stored: %j', async (type, body) => {
+  await client.jobs('broken').register();
+  expect(await http('POST broken/jobs', { body, headers: { 'content-type': type } })).toMatchObject({
+    status: 400,
+    json: { detail: expect.stringContaining('the body is not JSON') },
+  });
+  expect(await client.jobs('broken').counts()).toMatchObject({ waiting: 0 });
+  expect(await http('POST lines/jobs', { body, headers: { 'content-type': 'application/x-ndjson' } })).toMatchObject({
+    status: 201,
+  });
+});
+
+test('the jobs of a bulk are counted before it is parsed', async () => {
+  // A parser would fail at the end of these texts.
+  for (const start of ['{"jobs":[', '['])
+    expect(await http('POST counted/bulk', { body: `${start}${'{},'.repeat(1_000)}{} broken` })).toMatchObject({
+      status: 400,
+      json: { detail: expect.stringContaining('a bulk can have 1000 jobs') },
+    });
+
+  const jobs = Array.from({ length: 1_000 }, () => ({ body: ['"]]},,\\', 2], tag: 'a' }));
+  expect((await http('POST counted/bulk', { body: JSON.stringify({ jobs }) })).json.jobs).toHaveLength(1_000);
+});
+
+test('commands and the dashboard show results and progress with all their digits', async () => {
+  const note = '{"done":1.0,"total":2,"id":1234567890123456789}';
+  const { msgId } = (await http('POST digits/jobs?keepResult')).json;
+  const [{ receipt }] = (await http('POST digits/take')).json.jobs;
+  const output = async (line: string) => (await cli([...line.split(' '), '--endpoint', broker.endpoint])).stdout;
+  const pages = await openDashboard({ endpoints: [broker.endpoint] }, 0);
+  onTestFinished(() => pages.close());
+  const { origin, hash } = new URL(pages.url);
+  const headers = { authorization: `Bearer ${hash.replace(/.*=/, '')}` };
+  const page = async (path: string) => (await fetch(`${origin}/ui/api/${path}`, { headers })).text();
+
+  await http(`POST digits/attempts/${receipt}/renew`, { body: note });
+  expect(await output('group jobs digits --state in-progress')).toContain(note);
+  expect(await page('jobs?group=digits&topic=digits&state=inProgress')).toContain('"progress":{"done":1,"total":2}');
+
+  await http(`POST digits/attempts/${receipt}/finish`, { body: note });
+  for (const flags of ['', ' --json', ' --topic digits', ' --topic digits --json'])
+    expect(await output(`message status ${msgId}${flags}`)).toContain(note);
+  expect(await page(`message?id=${msgId}`)).toContain(note);
+  expect(await page('jobs?group=digits&topic=digits&state=finished')).toContain('1234567890123456789');
 });
 
 test("an idle connection outlasts the 600 s of Google's balancer", async () => {

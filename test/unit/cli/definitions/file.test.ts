@@ -44,3 +44,27 @@ test.each([
 test('one run names all faults', () => {
   expect(() => parse('{"topics": [{}], "users": [{}]}')).toThrow(/entry 1 of topics.*\n.*entry 1 of users/);
 });
+
+const scheduleWith = (fields: string): object | undefined =>
+  parse(`{"schedules": [{"name": "s", "topic": "t", "everyMs": 6e4, ${fields}}]}`)['schedules']?.[0];
+
+test('the body of a schedule keeps the digits of its numbers', () => {
+  expect(scheduleWith('"message": {"body": {"id": 1234567890123456789, "prices": [1.50]}}')).toMatchObject({
+    everyMs: 60_000,
+    message: { body: '{"id":1234567890123456789,"prices":[1.50]}' },
+  });
+});
+
+test.each(['2031-03-01T08:00+0100', '2031-03-01 08:00 +01:00', '2031-03-01T08:00:00.000+01:00 (Europe/Berlin)'])(
+  'a time is read as in commands: %s',
+  (time) => {
+    expect(scheduleWith(`"startAt": "${time}"`)).toMatchObject({ startAt: Date.UTC(2031, 2, 1, 7) });
+  },
+);
+
+test.each(['2031-03-01 08:00', '2031-03-01', 'tomorrow 08:00', 'now', '+3000d'])(
+  'a time that depends on the machine or the day is refused: %s',
+  (time) => {
+    expect(() => scheduleWith(`"startAt": "${time}"`)).toThrow('a time with its zone');
+  },
+);
