@@ -1,10 +1,9 @@
 /** Commands do no more to a job queue than their words say. */
 import { setTimeout } from 'node:timers/promises';
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
-import { ReceivedMessage } from '../../../../src/client/message.ts';
+import { afterAll, beforeAll, expect, test } from 'vitest';
 import { type JobQueue, LedgerClient } from '../../../../src/index.ts';
 import { startTestBroker, type TestBroker } from '../../../../src/testing.ts';
-import { countSurvivors } from '../../../tools/support/garbage.ts';
+import { mostRacesOfOnePromise } from '../../../tools/support/races.ts';
 import { cli, type Ran } from '../../../unit/cli/run.ts';
 
 let broker: TestBroker;
@@ -67,28 +66,10 @@ test('message run starts a delayed job for other groups only with --all-groups',
   expect(await run(`${line} --all-groups`)).toMatchObject({ exit: 0 });
 });
 
-test('consume does not keep the messages that it has printed', async () => {
-  const message = { topic: 'stream', body: 'x' };
+test('consume keeps no memory for the messages that it has printed', async () => {
   await client.admin().createTopic('stream', { queues: 1 });
-  await client.producer().sendBatch(Array.from({ length: 200 }, () => message));
-  await run('group reset-offset reader --topic stream --to first');
+  await client.producer().sendBatch(Array.from({ length: 20 }, () => ({ topic: 'stream', body: 'x' })));
 
-  // A spy would keep the messages itself.
-  const printed: WeakRef<object>[] = [];
-  const { prototype } = ReceivedMessage;
-  const ack = Object.getOwnPropertyDescriptor(prototype, 'ack') as PropertyDescriptor;
-  Object.defineProperty(prototype, 'ack', {
-    get() {
-      printed.push(new WeakRef(this));
-      return ack.get?.call(this);
-    },
-  });
-  onTestFinished(() => void Object.defineProperty(prototype, 'ack', ack));
-
-  const consumed = run('consume stream --group reader --max 201');
-  await expect.poll(() => printed.length, { timeout: 30_000 }).toBe(200);
-  const kept = await countSurvivors(printed);
-  await client.producer().send(message);
-  await consumed;
-  expect(kept).toBeLessThan(20);
+  const consume = async () => expect(await run('consume stream --max 20')).toMatchObject({ exit: 0 });
+  expect(await mostRacesOfOnePromise(consume)).toBeLessThan(5);
 });
