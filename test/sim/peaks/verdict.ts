@@ -13,6 +13,8 @@ const FIRST_JUDGED_SLICE = 4;
 const RECOVERY_MS = 10_000;
 /** The longest call of a client that is not greedy. */
 const MODEST_MS = 10_000;
+/** These kinds are two calls, one after the other. */
+const DOUBLE: readonly Made['kind'][] = ['call', 'flow'];
 /** Sends with an unknown outcome, as a part of the successful calls. A change of leader leaves some. */
 const MOST_UNKNOWN = 0.02;
 
@@ -70,7 +72,7 @@ function faultsOf(record: PeakRecord): string[] {
   refuse('calls of the modest client failed', modest.filter(hasFailed));
   refuse(
     'calls of the modest client were slow',
-    modest.filter((made) => made.endedMs - made.beganMs > MODEST_MS),
+    modest.filter((made) => made.endedMs - made.beganMs > (DOUBLE.includes(made.kind) ? 2 : 1) * MODEST_MS),
   );
   return faults;
 }
