@@ -22,10 +22,10 @@ export class Listeners {
   readonly #running = new Set<Call>();
   #idle: PromiseWithResolvers<void> | null = null;
 
-  /** @returns the settings, whose listeners are tracked, and bound to the context of the caller (../async-context.ts) */
-  track<Settings extends WithListeners>(settings: Settings): Settings {
-    const tracked = NAMES.map((name) => [name, settings[name] && this.#tracked(settings[name])]);
-    return { ...settings, ...Object.fromEntries(tracked) };
+  /** @returns the options, whose listeners are tracked, and bound to the context of the caller (../async-context.ts) */
+  track<Options extends WithListeners>(options: Options): Options {
+    const tracked = NAMES.flatMap((name) => (options[name] ? [[name, this.#tracked(options[name])]] : []));
+    return { ...options, ...Object.fromEntries(tracked) };
   }
 
   /** Call it in close(). If a listener is the caller, close() must not wait for it, or each would wait for the other. */

@@ -4,6 +4,7 @@ import { MAX_INVISIBLE_MS, MAX_POP_MESSAGES } from '../../protocol/operations/po
 import { RETRY_BACKOFF_DEFAULTS, retryBackoffOf } from '../attempts/retry-backoff.ts';
 import { awaiting, awaitingBatches } from '../attempts/returned-values.ts';
 import type { BackoffOptions } from '../backoff.ts';
+import { Listeners } from '../consuming/listeners.ts';
 import type { MessageFilter } from '../consuming/message-filter.ts';
 import { filtersByTopic, typedTopicsOf } from '../consuming/subscriptions.ts';
 import type { ReceivedMessage } from '../message.ts';
@@ -209,8 +210,12 @@ export interface PopSettings
  * @param warn receives warnings, and errors when the options have no onError
  * @throws LedgerError BAD_NAME, BAD_REQUEST, BAD_FILTER
  */
-export function popSettings(options: PopConsumerOptions, warn: ErrorListener): PopSettings {
-  const { ordered: order, ...given } = POP_CONSUMER_OPTIONS.read(options);
+export function popSettings(
+  options: PopConsumerOptions,
+  warn: ErrorListener,
+  listeners = new Listeners(),
+): PopSettings {
+  const { ordered: order, ...given } = listeners.track(POP_CONSUMER_OPTIONS.read(options));
   checkUserGroupName(given.group);
   checkHandlers(given);
   const settings = withDefaults(POP_CONSUMER_DEFAULTS, { ...given, ordered: order === true });

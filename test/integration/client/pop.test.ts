@@ -212,7 +212,7 @@ test.each([
   { maxBytes: 0 },
   { retryBackoffBaseMs: -1 },
   { retryBackoffCapMs: 41 * 24 * 3_600_000 },
-  { releaseTimeoutMs: Number.POSITIVE_INFINITY },
+  { releaseTimeoutMs: 2 ** 31 },
 ])('options that no broker or clock would take are refused at once: %o', (options) => {
   const { core } = popGroups(['a']);
   expect(() => new PopConsumer(core, { group: 'g', topic: 't', ...options })).toThrow('BAD_REQUEST');

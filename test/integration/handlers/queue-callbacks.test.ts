@@ -78,11 +78,12 @@ test('the queues of a deleted topic are lost', () =>
     expect(histories()).toEqual(Array(2).fill('x gets, x loses'));
   }));
 
-test('a slow onRevoked does not stop the handover, is reported, and ends before the queue is assigned again', () =>
+test('with releaseTimeoutMs, a slow onRevoked does not stop the handover, is reported, and ends before the queue is assigned again', () =>
   withStream(['a'], async ({ join, sleep, histories }) => {
     const errors: string[] = [];
     const slow = Promise.withResolvers<void>();
-    await join('x', { onRevoked: () => slow.promise, onError: (error) => errors.push(String(error)) });
+    const onError = (error: unknown) => errors.push(String(error));
+    await join('x', { onRevoked: () => slow.promise, onError, releaseTimeoutMs: 5_000 });
     await (await join('y')).close();
     await sleep(3_000);
     expect(histories()).toContain('x gets, x runs, y gets, y runs, y gives');
@@ -95,7 +96,7 @@ test('a slow onRevoked does not stop the handover, is reported, and ends before 
 
 test('an onRevoked that had to wait until the queue had moved calls it lost', () =>
   withStream(['a'], async ({ join, sleep, histories }) => {
-    await join('x', { onAssigned: () => sleep(20_000), onError: () => {} });
+    await join('x', { onAssigned: () => sleep(20_000), onError: () => {}, releaseTimeoutMs: 5_000 });
     await join('y', { handler: () => {} });
     await sleep(8_000);
     expect(histories()).toContain('y gets, x loses');

@@ -1,6 +1,6 @@
 /** A handler keeps its message for as long as it runs, with default options: through close(), and through a rebalance. */
 import { expect, test } from 'vitest';
-import type { LedgerClient, ReceivedMessage } from '../../../src/index.ts';
+import type { Handler, LedgerClient, ReceivedMessage } from '../../../src/index.ts';
 import { type Cluster, simulate } from './cluster.ts';
 
 const MINUTE_MS = 60_000;
@@ -30,15 +30,18 @@ const STREAM = { group: 'billing', topic: 'orders', consumeFromWhere: 'first', .
 test.each(['handler', 'batchHandler'])("a closing worker's %s keeps a job of 16 minutes, and its key's order", (kind) =>
   simulate(1, ['a'], async (cluster) => {
     const { handler, writes } = slowAtFirst(cluster, 16 * MINUTE_MS);
-    const work = kind === 'handler' ? handler : { batchHandler: ([job]) => handler(job) };
+    const work =
+      kind === 'handler'
+        ? handler
+        : { batchHandler: (jobs: readonly ReceivedMessage[]) => Promise.all(jobs.map(handler)) };
     const old = cluster.client();
     const jobs = cluster.client().jobs('orders');
     await jobs.create();
-    await old.jobs('orders').work(work, { ordered: 'key' });
+    await old.jobs('orders').work(work as never, { ordered: 'key' });
     for (const body of ['paid', 'shipped']) await jobs.add(body, { orderingKey: 'o-1' });
     await cluster.sleep(1_000);
 
-    await jobs.work(work, { ordered: 'key' });
+    await jobs.work(work as never, { ordered: 'key' });
     await old.close();
     expect(writes).toContain('paid');
     await jobs.idle();
@@ -68,13 +71,20 @@ test('a job that ends during an outage, while its worker closes, is not repeated
   }));
 
 const CONSUMERS = {
-  worker: (client: LedgerClient, handler, options) => client.jobs('orders').work(handler, options),
-  stream: (client: LedgerClient, handler, options) => client.consumer({ ...STREAM, handler, ...options }).start(),
+  worker: (client: LedgerClient, handler: Handler, options: object) => client.jobs('orders').work(handler, options),
+  stream: (client: LedgerClient, handler: Handler, options: object) =>
+    client.consumer({ ...STREAM, handler, ...options }).start(),
 };
-const KINDS = Object.keys(CONSUMERS);
+const KINDS = ['worker', 'stream'] as const;
 
 /** @returns the client of a consumer that has got one message */
-async function consumeOne(cluster: Cluster, kind: string, handler, options, message = {}): Promise<LedgerClient> {
+async function consumeOne(
+  cluster: Cluster,
+  kind: (typeof KINDS)[number],
+  handler: Handler,
+  options: object,
+  message = {},
+): Promise<LedgerClient> {
   const client = cluster.client();
   await client.admin().createTopic('orders', { queues: 1 });
   await client.admin().createTopic('alerts', { queues: 1 });
@@ -85,7 +95,7 @@ async function consumeOne(cluster: Cluster, kind: string, handler, options, mess
   return client;
 }
 
-test.each(KINDS.flatMap((kind) => ['consumeTimeoutMs', 'releaseTimeoutMs'].map((option) => [kind, option])))(
+test.each(KINDS.flatMap((kind) => ['consumeTimeoutMs', 'releaseTimeoutMs'].map((option) => [kind, option] as const)))(
   'close() of a %s with a hung handler ends after %s',
   (kind, option) =>
     simulate(1, ['a'], async (cluster) => {
@@ -96,7 +106,7 @@ test.each(KINDS.flatMap((kind) => ['consumeTimeoutMs', 'releaseTimeoutMs'].map((
     }),
 );
 
-test.each(KINDS.flatMap((kind) => ['onError', 'onExpired'].map((listener) => [kind, listener])))(
+test.each(KINDS.flatMap((kind) => ['onError', 'onExpired'].map((listener) => [kind, listener] as const)))(
   'close() of a %s waits for %s, which can still send',
   (kind, listener) =>
     simulate(1, ['a'], async (cluster) => {
@@ -167,7 +177,7 @@ test('a closing stream hands its idle queues to a new member, also those that it
     const quick = client.consumer({ ...options, handler });
     await Promise.all([slow.start(), quick.start()]);
     await cluster.sleep(1_000);
-    const busy = slow.assignment.find(({ topic }) => topic === 'orders').queueId;
+    const busy = slow.assignment.find(({ topic }) => topic === 'orders')?.queueId as number;
     await sendTo(client, busy, 'paid', 'shipped');
     await cluster.sleep(1_000);
 
@@ -205,3 +215,47 @@ test('the queue of an owner that dies while it releases moves after the session'
     await cluster.sleep(15_000);
     expect(writes.sort()).toEqual(['paid 0', 'paid 1']);
   }));
+
+test.each(KINDS)('close() of a %s ends although onError awaits a stored promise of it', (kind) =>
+  simulate(1, ['a'], async (cluster) => {
+    let closing: Promise<void> | undefined;
+    const onError = () => cluster.sleep(2_000).then(() => closing);
+    const client = await consumeOne(cluster, kind, () => Promise.reject(new Error('declined')), { onError });
+    closing = client.close();
+    await closing;
+    expect(cluster.warnings).toEqual([expect.stringContaining('20 s for a call of onError')]);
+  }),
+);
+
+test.each(KINDS)('without brokers, close() of a %s ends within two minutes of its hung handler', (kind) =>
+  simulate(1, ['a'], async (cluster) => {
+    const options = { ...quiet, consumeTimeoutMs: 10_000, ...(kind === 'worker' && { invisibleMs: 60 * MINUTE_MS }) };
+    const client = await consumeOne(cluster, kind, never, options);
+    cluster.kill('a');
+    const beganMs = cluster.nowMs();
+    await client.close();
+    expect(cluster.nowMs() - beganMs).toBeLessThan(10_000 + 2 * MINUTE_MS);
+  }),
+);
+
+test.each(['closes', 'hands its queues over'])(
+  'a stream that %s keeps its running messages while its topic grows',
+  (what) =>
+    simulate(1, ['a'], async (cluster) => {
+      const { handler, writes } = slowAtFirst(cluster, MINUTE_MS, ({ queueId }) => queueId);
+      const client = cluster.client();
+      await client.admin().createTopic('orders', { queues: 2 });
+      const options = { ...STREAM, handler };
+      for (const queueId of [0, 1]) await sendTo(client, queueId, `paid ${queueId}`);
+      const first = client.consumer(options);
+      await first.start();
+      await cluster.sleep(1_000);
+
+      const closed = what === 'closes' ? first.close() : null;
+      await client.consumer(options).start();
+      await client.admin().updateTopic('orders', { queues: 4 });
+      await closed;
+      await cluster.sleep(2 * MINUTE_MS);
+      expect(writes.sort()).toEqual(['paid 0', 'paid 1']);
+    }),
+);

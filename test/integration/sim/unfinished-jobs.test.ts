@@ -15,7 +15,7 @@ test.for(seedsOr([1, 2]))(
     await simulateApplication(seed, {
       features: [slowJobs],
       kinds: ['renders', seed % 2 === 0 ? 'mails' : 'hooks'],
-      readers: [DEPLOYED[seed % DEPLOYED.length]],
+      readers: DEPLOYED.filter((_, at) => at === seed % DEPLOYED.length),
       hardware: { replicas: seed % 8 === 0 ? 3 : 1, hasStandby: false },
       async story(scene) {
         const { director, random } = scene;

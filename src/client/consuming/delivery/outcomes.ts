@@ -46,6 +46,10 @@ export class Outcomes {
     return this.#ports.seams.sendBack !== null;
   }
 
+  get isClosing(): boolean {
+    return this.#isClosing;
+  }
+
   close(): void {
     this.#isClosing = true;
   }
