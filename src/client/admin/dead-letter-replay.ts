@@ -12,6 +12,7 @@ import type { MessageQueue } from '../message-queue.ts';
 import { asGiven, flag, refused, text } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import { bytesOf, checkFields, propertyList, withoutObject } from '../producing/message-checks.ts';
+import { withProgressFrom } from '../results/replayed-progress.ts';
 import type { JsonMessage } from '../types.ts';
 import { COPY_TIMEOUT_MS, type CopySender, type CopyTarget, queueNameOf } from './copy-sender.ts';
 import type { DeadLetter } from './dead-letter.ts';
@@ -20,8 +21,8 @@ import { type LetterCopy, type PageEnds, storeCopies } from './letter-copies.ts'
 
 const NAMED_QUEUE_REFUSALS: ReadonlySet<string> = new Set(['QUEUES_CLOSED', 'QUEUE_NOT_FOUND']);
 const NO_OFFSET = -1;
-/** In its own topic, a job still has its outcome and its chosen queue, and waits again for the jobs before it. */
-const NOTE_PROPERTIES = [Property.keepResult, Property.stateOnly, Property.after, Property.ownQueue];
+/** In its own topic, a job still has its outcome, its progress and its chosen queue, and waits again for its parts. */
+const NOTE_PROPERTIES = [Property.keepResult, Property.stateOnly, Property.after, Property.ownQueue, Property.progress];
 
 /**
  * Changes to a replayed message. Fields that are not given stay as they were. The copy keeps its id, born time and
@@ -29,7 +30,7 @@ const NOTE_PROPERTIES = [Property.keepResult, Property.stateOnly, Property.after
  * its origin.
  */
 export interface DeadLetterChanges {
-  /** As in send(): an object is sent as JSON. */
+  /** As in send(): an object is sent as JSON. With another body, a job starts without its progress. */
   readonly body?: Uint8Array | string | object;
   /** Replaces all properties. */
   readonly properties?: Readonly<Record<string, string>>;
@@ -72,7 +73,8 @@ export interface ReplayMessage {
 /** The copy of a dead letter, with its changes. */
 export interface Replay extends LetterCopy {
   readonly topic: string;
-  readonly message: ReplayMessage;
+  /** It gets the job's progress if it goes to another broker group. */
+  message: ReplayMessage;
 }
 
 /** The queues that have refused a copy of this page, by queueNameOf(). */
@@ -94,7 +96,13 @@ export function replayOf(letter: DeadLetter, group: string, given: DeadLetterCha
   checkTarget(topic);
   // The copy waits for its page, and the caller may reuse its bytes and its keys meanwhile.
   const body = isUint8Array(changes.body) ? ownCopy(message.body) : message.body;
-  return { letter, msgId: letter.msgId, topic, message: { ...message, body, keys: [...message.keys] } };
+
+  // Progress tells how far the job has come with its old body.
+  const hasSameBody = letter.message.hasBody && Buffer.compare(body, letter.message.bodyView) === 0;
+  const properties: PropertyList = hasSameBody
+    ? message.properties
+    : [...message.properties.filter(([name]) => name !== Property.progress), [Property.endsProgress, group]];
+  return { letter, msgId: letter.msgId, topic, message: { ...message, body, keys: [...message.keys], properties } };
 }
 
 /** Sends a page of dead letters again, and marks them afterwards. */
@@ -117,8 +125,11 @@ export class Replayer {
       await storeCopies(this.#core, this.#group, replays, ends, () => {
         const keyQueues = new KeyQueues(this.#core);
         return {
-          targetOf: async (replay) =>
-            (await this.#queueOfKey(replay, keyQueues)) ?? this.#writableQueue(replay, refusals),
+          targetOf: async (replay) => {
+            const target = (await this.#queueOfKey(replay, keyQueues)) ?? (await this.#writableQueue(replay, refusals));
+            if (target.brokerName !== replay.letter.brokerName) await this.#addProgress(replay);
+            return target;
+          },
           store: (queue, own) => this.#store(queue, own, ends, refusals),
         };
       });
@@ -135,6 +146,16 @@ export class Replayer {
       );
       return ends;
     });
+  }
+
+  async #addProgress(replay: Replay): Promise<void> {
+    const { letter, msgId: id, topic, message } = replay;
+    const isSettled = message.properties.some(([name]) => name === Property.endsProgress);
+    if (isSettled || topic !== letter.origin.topic) return;
+
+    const job = { brokerName: letter.brokerName, topic, group: this.#group, id };
+    const properties = await withProgressFrom(this.#core, job, message.properties, COPY_TIMEOUT_MS);
+    replay.message = { ...message, properties };
   }
 
   async #mark(brokerName: string, letters: readonly DeadLetter[]): Promise<void> {

@@ -77,7 +77,9 @@ class FlowReferee {
     for (const [at, earlier] of job.after.entries()) this.check(earlier, outcomes[at] as JobOutcome);
     const seen = job.progress;
     const progress = (await popped.lastProgress<number>()) ?? 0;
-    if (progress < seen && !this.isTrimmed(popped.brokerName)) fail(job, `has the progress ${progress} after ${seen}`);
+    // Another attempt may have finished the job meanwhile, which ends its progress.
+    const mayBeGone = job.returned.size > 0 || this.isTrimmed(popped.brokerName);
+    if (progress < seen && !mayBeGone) fail(job, `has the progress ${progress} after ${seen}`);
     job.progress = Math.max(job.progress, progress);
     void popped.setProgress(progress + 1);
     return { job, value: `${job.number}/${this.attempts++}` };

@@ -26,8 +26,8 @@ export const topicFor = (json: string): ResultsTopic =>
 export const STRETCH_BYTES: number = 1024 * 1024;
 /** These lists are indexed under an id that no topic has. */
 export const LISTS_TOPIC_ID = 0;
-/** The entries with results for a topic, or those of them in which apply has refused some. */
-export type EntryList = ResultsTopic | 'refused';
+/** The entries with results for a topic, those of them in which apply has refused some, or the entries with progress. */
+export type EntryList = ResultsTopic | 'refused' | 'progress';
 export const listHash = (list: EntryList, position: number): number =>
   keyHash(`${list} ${Math.floor(position / STRETCH_BYTES)}`);
 

@@ -1,15 +1,14 @@
 import type { ResultsTopic } from '../../../protocol/names.ts';
 import { noteHash } from '../../../protocol/note-hash.ts';
 import { positionsWithKey } from '../../search/key-positions.ts';
-import { notesIn } from '../notes/note-reader.ts';
+import { commandsIn } from '../notes/note-reader.ts';
+import { entriesAt, listedIn, stretchesOf } from './entry-lists.ts';
 import type { ReaderParts } from './kept-reader.ts';
 import { type KeptResult, resultKey, sizeOf } from './result-batch.ts';
-import { type EntryList, LISTS_TOPIC_ID, listHash, STRETCH_BYTES, topicFor, type Unpacked } from './state.ts';
+import { topicFor, type Unpacked } from './state.ts';
 
 /** One round is in flight at a time. It must not fill the log's pipeline, and delay what clients send. */
 const ROUND_BYTES = 256 * 1024;
-/** Each read takes turns of the event loop. One at a time, packing would fall behind busy workers. */
-const PARALLEL_READS = 32;
 
 /** Results that are proposed together. `count` includes those of deleted topics, which are left out. */
 export interface Round extends Readonly<Omit<Unpacked, 'sinceMs'>> {
@@ -53,32 +52,15 @@ export class UnpackedReader {
   }
 
   async *#entries(topic: ResultsTopic, from: number, to: number): AsyncGenerator<ResultsOfEntry> {
-    const { context, entries } = this.#parts;
-    for (let begin = from; begin < to;) {
-      const end = Math.min(to, begin - (begin % STRETCH_BYTES) + STRETCH_BYTES);
-      const positions = await this.#listed(topic, begin, end);
-      const withRefused = new Set(positions.length === 0 ? [] : await this.#listed('refused', begin, end));
+    for (const [begin, end] of stretchesOf(from, to)) {
+      const positions = await listedIn(this.#parts, topic, begin, end);
+      const withRefused = new Set(positions.length === 0 ? [] : await listedIn(this.#parts, 'refused', begin, end));
 
-      while (positions.length > 0) {
-        const reads = positions
-          .splice(0, PARALLEL_READS)
-          .map(async (position) => ({ position, entry: await entries.at(position) }));
-        for (const { position, entry } of await Promise.all(reads)) {
-          if (context.scheduler.shouldYield()) await context.scheduler.pause('background');
-          const found = await this.#resultsIn(entry, position, topic, withRefused.has(position));
-          if (found !== null) yield found;
-        }
+      for await (const { position, entry } of entriesAt(this.#parts, positions)) {
+        const found = await this.#resultsIn(entry, position, topic, withRefused.has(position));
+        if (found !== null) yield found;
       }
-      begin = end;
     }
-  }
-
-  /** @returns the positions within [from, to), which is part of one stretch; ascending */
-  async #listed(list: EntryList, from: number, to: number): Promise<number[]> {
-    const { context, ids } = this.#parts;
-    if (context.scheduler.shouldYield()) await context.scheduler.pause('background');
-    const positions = await positionsWithKey(ids, LISTS_TOPIC_ID, listHash(list, from), to);
-    return positions.filter((position) => position >= from).reverse();
   }
 
   /**
@@ -91,8 +73,8 @@ export class UnpackedReader {
     topic: ResultsTopic,
     hasRefused: boolean,
   ): Promise<ResultsOfEntry | null> {
-    const command = notesIn(entry);
-    if (command?.kind !== 'result') return null;
+    const [command] = commandsIn(entry);
+    if (command?.type !== 'popNotes' || command.kind !== 'result') return null;
 
     const { topicId, group } = command;
     const results: KeptResult[] = [];

@@ -5,6 +5,9 @@ import { command, field, number, text } from '../../../state/command.ts';
 /** The receipt of a job, its id, and the content of the note. */
 export type StoredNote = readonly [queueId: number, checkpoint: number, offset: number, id: string, json: string];
 
+/** The progress of an unfinished job, and the place at which the job has reported it. */
+export type ProgressCopy = readonly [queueId: number, offset: number, id: string, json: string];
+
 export const NOTE_COMMANDS = {
   /**
    * Indexes the notes whose receipts are valid; a result also acknowledges its job. The results of the command are the
@@ -17,6 +20,12 @@ export const NOTE_COMMANDS = {
     { group: text, topicId: number, kind: field<NoteKind>(), notes: field<readonly StoredNote[]>() },
     { work: 'running' },
   ),
+  /** Indexes copies of progress whose notes the next trim deletes. It never shares its entry. */
+  progressCopies: command(233, LevelOf.lastingProgress, {
+    group: text,
+    topicId: number,
+    copies: field<readonly ProgressCopy[]>(),
+  }),
   /** Marks a job queue as one whose workers must know notes. */
   queueMark: command(251, LevelOf.jobNotes, { group: text, topicId: number }),
 };

@@ -24,10 +24,14 @@ export class ProgressTopics implements StateTable {
     this.#tables = tables;
   }
 
-  /** Progress ends with its segment. */
   mayHave(topicId: number): boolean {
     const position = this.#newest.get(topicId) ?? -1;
     return position >= this.#tables.startPosition() || this.#tables.featureLevel < this.level;
+  }
+
+  /** Whether the log may have progress of any topic. */
+  get mayHaveAny(): boolean {
+    return this.#newest.keys().some((topicId) => this.mayHave(topicId));
   }
 
   add(topicId: number, position: number): void {

@@ -1,0 +1,5 @@
+import { keyHash } from '../../../protocol/record-batch-encoder.ts';
+
+/** Under this hash, the key index of a topic with progress has the entries that have finished one job. */
+export const finishHash = (group: string, queueId: number, offset: number): number =>
+  keyHash(`finish ${group} ${queueId} ${offset}`);
