@@ -22,6 +22,7 @@ import { outages } from './features/outages.ts';
 import { ownIds } from './features/own-ids.ts';
 import { postponing } from './features/postponing.ts';
 import { priorities } from './features/priorities.ts';
+import { progress } from './features/progress.ts';
 import { reminders } from './features/reminders.ts';
 import { removal } from './features/removal.ts';
 import { repeatedKeys } from './features/repeated-keys.ts';
@@ -58,6 +59,7 @@ export const FEATURES: readonly Feature[] = [
   ownIds,
   postponing,
   priorities,
+  progress,
   reminders,
   removal,
   repeatedKeys,

@@ -71,7 +71,8 @@ async function startWithoutOneGroup({ production, application }: Scene, topics: 
 /** Afterwards, no cache of a broker or worker has anything that retention has deleted. */
 export async function restartEverything(scene: Scene): Promise<void> {
   const { production, workers, log } = scene;
-  const hosts = SITES.flatMap((site) => production.sites.hosts(site));
+  const sites = production.hardware.hasStandby ? SITES : [production.serving];
+  const hosts = sites.flatMap((site) => production.sites.hosts(site));
   log('all brokers and workers are restarted');
   const lateTopics = production.leaderOf(LATE_GROUP).server.stateMachine?.topics.public() ?? assert.fail();
   await workers.stop();
