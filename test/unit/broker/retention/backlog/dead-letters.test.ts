@@ -138,3 +138,29 @@ test('a retried letter is removed only by a caller that knows of its retry', asy
     [false, true],
   ]);
 });
+
+test('the deletion of a group counts only its dead letters, and a purge counts no gaps', async () => {
+  const disks = await new Letters().bury(6);
+  await disks.retry(1, 2, 3);
+  expect(await disks.leftAfter(4)).toEqual([0, 4, 5]);
+  await disks.retry(4);
+
+  expect(await disks.ask(Op.groupDelete, { group: 'g', deadLetters: false })).toEqual({ deadLetters: 2 });
+  expect(await disks.leftAfter(60)).toEqual([0, 5]);
+  expect(await disks.ask(Op.deadLettersPurge, { group: 'g' })).toEqual({ messages: 2 });
+  disks.expectSameElsewhere();
+});
+
+test('at the limit of topics, a group with dead letters neither expires nor is deleted without them', async () => {
+  const disks = await new Letters().bury(1);
+  disks.run({ type: 'setSetting', name: 'groupIdleIsSet', value: 1 });
+  const hasExpired = (): boolean => disks.state.groupCommands.hasExpired('g', disks.state.logTimeMs + 60 * DAY);
+  expect(hasExpired()).toBe(true);
+
+  await withStateLimits({ maxTopics: 1, maxGroupsSinceV7: 0 }, async () => {
+    expect(hasExpired()).toBe(false);
+    expect(await disks.ask(Op.groupDelete, { group: 'g', deadLetters: false })).toBe('TOO_MANY');
+    expect(await disks.read(LETTERS)).toEqual([0]);
+    expect(await disks.ask(Op.groupDelete, { group: 'g', deadLetters: true })).toEqual({ deadLetters: 0 });
+  });
+});
