@@ -61,6 +61,11 @@ export class LetterOrigins {
     seen.reading = seen.reading.then(readOn, readOn);
     await seen.reading;
 
+    // If the last letter of an origin has become a gap, only another pass tells whether that origin has earlier ones.
+    if (seen.lastOffsets.values().some((offset) => queue.gaps.has(offset))) {
+      if (this.#seen.get(queue) === seen) this.#seen.delete(queue);
+      return this.all(topic);
+    }
     return [...seen.lastOffsets].flatMap(([id, offset]) => (offset >= queue.minOffset ? [this.#nameOf(id)] : []));
   }
 
@@ -77,10 +82,13 @@ export class LetterOrigins {
   async #readOn(queue: QueueState, seen: Omit<Seen, 'reading'>, to: number): Promise<void> {
     const { scheduler } = this.#context;
     const references = new MessageReferences(queue, this.#reader);
-    while (Math.max(seen.end, queue.minOffset) < to) {
+    for (;;) {
       if (scheduler.shouldYield()) await scheduler.pause('request');
-      const offset = Math.max(seen.end, queue.minOffset);
-      const reference = await references.of(offset, to - offset);
+      // All letters that were retried since an old one died can be one gap.
+      const offset = queue.gaps.skip(Math.max(seen.end, queue.minOffset));
+      if (offset >= to) return;
+
+      const reference = await references.of(offset, Math.min(to, queue.gaps.firstFrom(offset)) - offset);
       seen.end = offset + (reference?.count ?? 1);
       if (reference !== null) seen.lastOffsets.set(reference.originTopicId, seen.end - 1);
     }

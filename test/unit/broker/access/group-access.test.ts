@@ -1,8 +1,10 @@
 import { describe, expect, test } from 'vitest';
+import { encodeCommand } from '../../../../src/broker/state/commands.ts';
 import { packAfter } from '../../../../src/protocol/after-list.ts';
 import { Op, type RequestOp, type Responses } from '../../../../src/protocol/operations.ts';
 import { Property } from '../../../../src/protocol/properties.ts';
 import { Batch, Codec, sealBatch } from '../../../../src/protocol/record-batch.ts';
+import { EntryType } from '../../../../src/replica/types.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import { deletedTopic, newTopic } from '../../../tools/support/topic-requests.ts';
 import { REQUESTS } from '../../protocol/samples.ts';
@@ -105,6 +107,19 @@ describe('dead letters of an allowed and of a denied topic', () => {
     expect(await ask(Op.deadLettersPurge, { group: 'g' })).toBe(REFUSED);
     expect(await ask(Op.groupDelete, { group: 'g', deadLetters: true })).toBe(REFUSED);
     expect(await ask(Op.deadLettersPurge, { group: 'g' }, admin)).toEqual({ messages: 2 });
+  });
+
+  test('the denied one no longer prevents a purge when it is a gap behind an older letter', async () => {
+    const { harness, admin, ask } = await start([...ANALYST, 'All Group:g'], ['open', 'payroll']);
+    harness.machine.groups.named('g')?.offsets.clear();
+    expect(await ask(Op.deadLettersPurge, { group: 'g' })).toBe(REFUSED);
+
+    await ask(Op.deadLetterMark, { group: 'g', offsets: [1] }, admin);
+    const topicId = harness.machine.topics.named(LETTERS.topic)?.id ?? 0;
+    const thin = encodeCommand({ type: 'thin', topicId, queueId: 0, to: 2, wantedFrom: 2, cause: 'age' });
+    harness.replica.propose(EntryType.command, 0, 0, 0, thin);
+    harness.replica.settle();
+    expect(await ask(Op.deadLettersPurge, { group: 'g' })).toEqual({ messages: 1 });
   });
 });
 
