@@ -22,7 +22,7 @@ interface Notes {
    * untouched.
    */
   readonly deletedBefore: number;
-  /** The same has happened to some later letters, which have become gaps. They must be pulled again. */
+  /** Some later letters have become gaps after their pull, and have no marks either. The page must be pulled again. */
   readonly isOutdated?: boolean;
 }
 
@@ -127,14 +127,15 @@ export class DeadLetterReader {
     return ranges.filter(({ offset, end }) => offset < end);
   }
 
-  async range(brokerName: string): Promise<{ offset: number; end: number }> {
+  /** `stored` is the number of letters in the range, without its gaps. */
+  async range(brokerName: string): Promise<{ offset: number; end: number; stored: number }> {
     try {
-      const request = { topic: dlqTopicOf(this.#group), queueId: 0, timeMs: 0 };
-      const { minOffset, maxOffset } = await this.#port.ask(brokerName, Op.queueRange, request);
-      return { offset: minOffset, end: maxOffset };
+      const request = { topic: dlqTopicOf(this.#group), queueId: 0, timeMs: 0, deletedFrom: 0 };
+      const { minOffset, maxOffset, deleted = 0 } = await this.#port.ask(brokerName, Op.queueRange, request);
+      return { offset: minOffset, end: maxOffset, stored: maxOffset - minOffset - deleted };
     } catch (error) {
       // This broker group has never had a dead letter of the consumer group.
-      if (error instanceof LedgerError && error.code === 'TOPIC_NOT_FOUND') return { offset: 0, end: 0 };
+      if (error instanceof LedgerError && error.code === 'TOPIC_NOT_FOUND') return { offset: 0, end: 0, stored: 0 };
       throw error;
     }
   }
@@ -244,12 +245,17 @@ export class DeadLetterReader {
       ...(withoutReasons && { withoutReasons }),
     };
     const answer = await this.#port.ask(brokerName, Op.deadLetterMarks, request);
-    const { marks, reasons = [], deletedBefore = 0, stored = messages.length } = answer;
+    const { reasons = [], deletedBefore = 0, stored = Number.POSITIVE_INFINITY } = answer;
+    const marks = new Map(answer.marks.map((mark) => [mark.offset, mark]));
+
+    // A pull leaves out removed letters, although they may be stored. So neither side of the comparison counts them.
+    const removed = answer.marks.filter(({ replays }) => replays === 0).length;
+    const pulled = messages.filter(({ offset }) => marks.get(offset)?.replays !== 0).length;
     return {
-      marks: new Map(marks.map((mark) => [mark.offset, mark])),
+      marks,
       reasons: new Map(reasons.map((reason) => [reason.offset, reason])),
       deletedBefore,
-      isOutdated: stored < messages.length,
+      isOutdated: stored - removed < pulled,
     };
   }
 }

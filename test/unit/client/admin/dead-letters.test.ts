@@ -51,20 +51,25 @@ function deadLettersAt(
   );
 }
 
-/** A broker group in which all letters but the first and the last are a gap. */
-function withGap(end: number, since: 'from the start' | 'after the first pull') {
+/**
+ * A broker group in which all letters but the first and the last are a gap.
+ * @param removed letters before the last one that are hidden, and do not become gaps
+ */
+function withGap(end: number, since: 'from the start' | 'after the first pull', removed: readonly number[] = []) {
   const requests: number[] = [];
   const askLeader = async (_: string, op: number, { offset = 0, from = 0, to = 0, deletedFrom = end }) => {
     const hasGap = since === 'from the start' || requests.includes(Op.pull);
     requests.push(op);
-    const stored = hasGap ? [0, end - 1] : Array.from({ length: end }, (_, at) => at);
+    const stored = hasGap ? [0, ...removed, end - 1] : Array.from({ length: end }, (_, at) => at);
     const between = (low: number, high: number): number[] => stored.filter((at) => at >= low && at < high);
-    if (op === Op.deadLetterMarks) return { body: { marks: [], stored: between(from, to).length } };
+    const marks = removed.map((at) => ({ offset: at, replays: 0, lastReplayMs: 0 }));
+    if (op === Op.deadLetterMarks) return { body: { marks, stored: between(from, to).length } };
     if (op === Op.queueRange)
       return { body: { minOffset: 0, maxOffset: end, deleted: end - deletedFrom - between(deletedFrom, end).length } };
 
     const raw = makeBatch({});
-    const batches = between(offset, end).map((at) => ({ baseOffset: at, logTimeMs: at, sizeBytes: raw.length }));
+    const visible = between(offset, end).filter((at) => !removed.includes(at));
+    const batches = visible.map((at) => ({ baseOffset: at, logTimeMs: at, sizeBytes: raw.length }));
     const body = { minOffset: 0, maxOffset: end, nextOffset: end, batches };
     return { body, raw: new Uint8Array(Buffer.concat(batches.map(() => raw))) };
   };
@@ -125,6 +130,15 @@ describe('dead letters of all broker groups', () => {
   test('a letter that becomes a gap between the reads of its body and its mark is left out', async () => {
     const { deadLetters } = withGap(3, 'after the first pull');
     expect((await deadLetters.list()).letters.map(({ offset }) => offset)).toEqual([0, 2]);
+  });
+
+  test('also if a removed letter of the page is still stored', async () => {
+    const { deadLetters } = withGap(4, 'after the first pull', [2]);
+    expect((await deadLetters.list()).letters.map(({ offset }) => offset)).toEqual([0, 3]);
+  });
+
+  test('their total counts no gaps', async () => {
+    expect((await withGap(1_000, 'from the start').deadLetters.newest()).total).toBe(2);
   });
 
   test('the newest ones are found across a long gap in few requests', async () => {
