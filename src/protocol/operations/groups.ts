@@ -372,7 +372,7 @@ export const groupDelete = operation(120, {
   isRemembered: true,
   request: map({
     group: name,
-    /** Deletes the group's dead letters too. Otherwise they stay until retention removes them. */
+    /** Deletes the group's dead letters too. Otherwise they stay until an operator removes them. */
     deadLetters: bool,
   }),
   /** Number of dead letters that stay. */
