@@ -24,8 +24,11 @@ async function connect(): Promise<PostgresClient> {
   };
 }
 
-// Its statements would be counted, too.
-const store = Object.assign(new PostgresOutcomes(connect), { prune: async () => 0 });
+// The statements of these methods would be counted, too.
+const store = Object.assign(new PostgresOutcomes(connect), {
+  prune: async () => 0,
+  tableId: (proposal: string) => new PostgresOutcomes(pool).tableId(proposal),
+});
 const producer = new LedgerClient({ endpoints }).databaseProducer({ group: topic, store });
 const save = (tx: PostgresClient): Promise<unknown> => tx.query('INSERT INTO orders VALUES ($1, 5)', [topic]);
 await producer.sendInTransaction({ topic, body: '5' }, save);
