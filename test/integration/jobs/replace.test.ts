@@ -146,7 +146,11 @@ describe('a job that is replaced while it runs', () => {
         const [job] = await app.popConsumer({ group: 'mails', topic: 'mails', ...slow }).pop(1);
         await handler().catch((error) => job?.fail(error));
       } else {
-        await (way === 'a batch' ? mails.work({ batchHandler: handler, ...slow }) : mails.work(handler, slow));
+        const batchHandler = async (jobs: readonly unknown[]): Promise<void> => {
+          // A handler may empty its list.
+          while ((jobs as unknown[]).shift() !== undefined) await handler();
+        };
+        await (way === 'a batch' ? mails.work({ batchHandler, ...slow }) : mails.work(handler, slow));
       }
       await cluster.sleep(5_000);
       expect(await mails.state(old)).toMatchObject({ state: 'retrying' });
