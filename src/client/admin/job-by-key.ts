@@ -8,7 +8,7 @@ import type { GroupPort } from './group-port.ts';
 
 /**
  * Finds the newest job with a key. The index of keys knows it until retention deletes it. After that, only a job that
- * still has the key, or a dead letter, is found. The same holds for a user without `Sub` on the topic.
+ * still has the key, or a dead letter, is found. Brokers of 0.8.0 also deny the index to a user without `Sub`.
  * @returns its id; null if there is none
  * @throws LedgerError TOPIC_NOT_FOUND; the error of a broker group that does not answer, unless a job has the key
  */

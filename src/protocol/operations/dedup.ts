@@ -73,7 +73,7 @@ export type NewestJob = Value<typeof newestJob>;
  * `group` stands for all. From feature level 12 on.
  */
 export const dedupKeyNewest = operation(207, {
-  needs: { topic: 'Sub' },
+  needs: { topic: ['Pub', 'Sub'] },
   answeredBy: 'currentLeader',
   request: map({ topic: name, group: name, key: textUpTo(MAX_DEDUP_KEY_BYTES) }),
   /** Jobs from before `deletedUntilMs` may be forgotten. */

@@ -80,6 +80,14 @@ describe('a user who may only send', { timeout: 60_000 }, () => {
     expect(states).toEqual(['removed', 'removed', 'waiting']);
   });
 
+  test('finds the newest job of a key that is free again', async () => {
+    await admin.admin().createTopic('q-newest');
+    const key = { dedupKey: 'k' };
+    const { msgId } = await sender.jobs('q-newest').add('x', { ...key, dedupUntil: 'finished' });
+    await admin.jobs('q-newest').remove(msgId);
+    expect(await sender.admin().jobStates('q-newest', key)).toMatchObject({ msgId });
+  });
+
   test.each([
     ['sender', []],
     ['operator', ['--workers', 'q-named-otherwise']],

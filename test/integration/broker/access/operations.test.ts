@@ -33,7 +33,7 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
   siteStanding: 'login',
   send: [['Pub Topic:t']],
   sendDeduplicated: [['Pub Topic:t']],
-  dedupKeyNewest: [['Sub Topic:t']],
+  dedupKeyNewest: [['Pub Topic:t'], ['Sub Topic:t']],
   dedupKeyGet: [['Pub Topic:t'], ['Sub Topic:t']],
   sendUnique: [['Pub Topic:t']],
   sendJobs: [['Pub Topic:t']],
