@@ -1,6 +1,6 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import { Property } from '../../protocol/properties.ts';
-import { deadLettersByKey } from './dead-by-key.ts';
+import { deadLettersByKey, type KeyedLetter } from './dead-by-key.ts';
 import type { DeadLetter } from './dead-letter.ts';
 import type { GroupPort } from './group-port.ts';
 import { newestIndexed, nullIfDenied } from './job-by-key.ts';
@@ -18,7 +18,7 @@ export class OutdatedLetters {
   /** By topic, so that no letter costs a request for the route. */
   readonly #brokerNames = new Map<string, Promise<readonly string[]>>();
   /** By topic, for the keys that retention has deleted from the index. A search for each would read all letters. */
-  readonly #newestLetters = new Map<string, Promise<ReadonlyMap<string, string> | null>>();
+  readonly #newestLetters = new Map<string, Promise<ReadonlyMap<string, KeyedLetter> | null>>();
 
   constructor(port: GroupPort, group: string) {
     this.#port = port;
@@ -52,7 +52,7 @@ export class OutdatedLetters {
     if (indexed !== null) return indexed.msgId;
 
     const read = () => deadLettersByKey(port, this.#group, topic).catch(nullIfDenied);
-    return (await this.#newestLetters.getOrInsertComputed(topic, read))?.get(key);
+    return (await this.#newestLetters.getOrInsertComputed(topic, read))?.get(key)?.msgId;
   }
 }
 

@@ -3,7 +3,7 @@ import { NewestJobs } from '../../../src/broker/dedup/newest-jobs.ts';
 import { Locator } from '../../../src/broker/jobs/lists/candidates.ts';
 import { ClientCore } from '../../../src/client/client-core.ts';
 import { encodeAfter } from '../../../src/client/results/after-list.ts';
-import { type DeadLetter, NonRetryableError } from '../../../src/index.ts';
+import { type DeadLetter, NonRetryableError, type PoppedMessage } from '../../../src/index.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { Property } from '../../../src/protocol/properties.ts';
 import { simulate } from './cluster.ts';
@@ -200,21 +200,40 @@ describe.each([[['a']], [['a', 'b']]])('with the broker groups %j', (brokerNames
   );
 });
 
-test('of two letters whose key the index has lost, retryAll() runs the newer one', () =>
+test('of two letters whose key the index has lost, retryAll() runs the newer job, although it died first', () =>
   simulate(1, ['a'], async (cluster) => {
-    const { mails, recover, bodies } = await outage(cluster);
-    for (const body of ['old', 'new']) {
-      await mails.add(body, { dedupKey: 'k', replace: true });
-      await cluster.sleep(1_000);
-    }
-    await recover();
+    const mails = cluster.client().jobs('mails');
+    await mails.create();
+    const handler = async (job: PoppedMessage): Promise<void> => {
+      if (job.text() === 'old') await cluster.sleep(5_000);
+      throw new NonRetryableError('down');
+    };
+    const worker = await mails.work(handler, { concurrency: 2, onError() {} });
+    const old = await mails.add('old', { dedupKey: 'k', replace: true });
+    await cluster.sleep(1_000);
+    const { msgId } = await mails.add('new', { dedupKey: 'k', replace: true });
+    await mails.idle();
+    await worker.close();
     const find = vi.spyOn(NewestJobs.prototype, 'find').mockResolvedValue({ deletedUntilMs: 0 });
     onTestFinished(() => find.mockRestore());
 
-    expect((await mails.get({ dedupKey: 'k' }))?.message.text()).toBe('new');
-    expect(await mails.retryAll()).toMatchObject({ retried: 1, refused: [{ error: { code: 'KEY_TAKEN' } }] });
+    expect((await mails.get({ dedupKey: 'k' }))?.msgId).toBe(msgId);
+    const refused = [{ msgId: old.msgId, error: { code: 'KEY_TAKEN' } }];
+    expect(await mails.retryAll()).toMatchObject({ retried: 1, refused });
+  }));
+
+test('a key names the retry of its letter after its window, so a repeated retry() runs no other letter', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const { mails, recover, bodies } = await outage(cluster);
+    const key = { dedupKey: 'k' };
+    const first = await mails.add('first', { ...key, dedupWindowMs: 500 });
+    await cluster.sleep(1_000);
+    await mails.add('second', { ...key, dedupWindowMs: 500 });
+    await recover();
+
+    await mails.retry(first);
     await mails.idle();
-    expect(bodies()).toEqual(['new']);
+    expect([(await mails.get(key))?.msgId, await mails.retry(key), bodies()]).toEqual([first.msgId, false, ['first']]);
   }));
 
 test('retryAll() leaves the letters of other topics, and refuses a condition that it does not know', () =>

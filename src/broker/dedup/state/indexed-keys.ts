@@ -12,6 +12,7 @@ import {
   dedupUntilOf,
   MAX_DEDUP_BATCH_MESSAGES,
 } from '../../../protocol/dedup.ts';
+import { retriedLetterOf } from '../../../protocol/letter-retry.ts';
 import { formatMessageId } from '../../../protocol/message-id.ts';
 import { batchCount, batchIdHigh, batchIdLow } from '../../../protocol/record-batch.ts';
 import { keyHash } from '../../../protocol/record-batch-encoder.ts';
@@ -57,14 +58,21 @@ export const holderOf = (
   group === null ? state.dedupKeys.find(topicId, key, nowMs) : state.jobKeys.find(topicId, key, group, nowMs);
 
 /**
- * The hashes to index for a batch. A retry, or a copy that retention has made, counts only if its job has the key now.
+ * Whether a batch retries a job whose key no unfinished job has. A retry takes no key whose `dedupWindowMs` is over.
+ * The key must name it nevertheless, or a repeated retry by key would go on to an older dead letter.
+ */
+function isRetryWithFreeKey(state: Sources, { body, topicId, logTimeMs }: AppliedEntry, key: Uint8Array): boolean {
+  const group = retriedLetterOf(body)?.group;
+  if (group === undefined || group !== dedupJobOf(body, 0)) return false;
+  return state.jobKeys.find(topicId, key, group, logTimeMs) === null;
+}
+
+/**
+ * The hashes to index for a batch. A copy that retention has made counts only if its job has the key now.
  * @param guard which has admitted the batch; null for such a copy
  */
-export function dedupHashesOf(
-  state: Sources,
-  { body, topicId, logTimeMs }: AppliedEntry,
-  guard: BatchGuard | null,
-): number[] {
+export function dedupHashesOf(state: Sources, entry: AppliedEntry, guard: BatchGuard | null): number[] {
+  const { body, topicId, logTimeMs } = entry;
   const count = batchCount(body, 0);
   if (state.featureLevel < LevelOf.indexedDedupKeys || count > MAX_DEDUP_BATCH_MESSAGES) return [];
 
@@ -74,11 +82,11 @@ export function dedupHashesOf(
     const scoped = scopedKeyOf(body, i);
     if (scoped === null) continue;
 
-    // The row of a delayed job outlasts its window.
+    // The row of a job can outlast its window.
     const isHolderIn = (group: string | null): boolean =>
       holderOf(state, topicId, { key: scoped.key, group }, logTimeMs)?.msgId === msgIdOf(body, i);
-    if (isNew || isHolderIn(scoped.group) || isHolderIn(dedupJobOf(body, i) ?? scoped.group))
-      hashes.push(scopedKeyHash(scoped));
+    const hasKey = isNew || isHolderIn(scoped.group) || isHolderIn(dedupJobOf(body, i) ?? scoped.group);
+    if (hasKey || (guard !== null && isRetryWithFreeKey(state, entry, scoped.key))) hashes.push(scopedKeyHash(scoped));
   }
   return hashes;
 }
