@@ -533,6 +533,19 @@ test.each([{ tag: 'mail' }, {}])(
   },
 );
 
+test('the brokers get the attempts of the methods, which also limit the runs after a crash', async () => {
+  const { topic } = await topicWith();
+  class Payments {
+    charge(): void {}
+    refund(): void {}
+  }
+  decorate(Payments, 'charge', OnJob(topic, { tag: 'charge', maxAttempts: 1 }));
+  decorate(Payments, 'refund', OnJob(topic, { tag: 'refund', maxAttempts: 2 }));
+  using popConsumer = vi.spyOn(LedgerClient.prototype, 'popConsumer');
+  await start({ providers: [Payments] });
+  expect(popConsumer.mock.calls).toMatchObject([[{ maxAttempts: 2 }]]);
+});
+
 test("a schedule that names its queue's own group discards no other job", async () => {
   const { topic } = await topicWith('other');
   const onError = vi.fn();
