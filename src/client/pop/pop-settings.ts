@@ -221,6 +221,11 @@ export function popSettings(
   const settings = withDefaults(POP_CONSUMER_DEFAULTS, { ...given, ordered: order === true });
   const { handler, batchHandler, onError = warn, onSlowHandler = () => {} } = given;
   const renewEveryMs = Math.ceil(settings.invisibleMs / RENEWALS);
+
+  const filters = filtersByTopic(given, onError);
+  const filtersOwnQueue = Boolean(filters.get(given.group));
+  if (filtersOwnQueue) throw filterRefusal(given.group);
+
   return {
     ...settings,
     ...(handler && { handler: awaiting(handler) }),
@@ -229,7 +234,7 @@ export function popSettings(
     maxAttempts: given.maxAttempts,
     isByKey: order === 'key',
     isUnordered: order === false,
-    filters: filtersByTopic(given, onError),
+    filters,
     typedTopics: typedTopicsOf(given),
     maxMessagesForHandlers:
       given.maxMessages === undefined && !settings.ordered ? MAX_POP_MESSAGES : settings.maxMessages,
@@ -239,6 +244,13 @@ export function popSettings(
     onSlowHandler,
     onError,
   };
+}
+
+/** A filter skips the jobs that it rejects, for the whole group. In a queue's own group they would never run. */
+export function filterRefusal(queue: string): LedgerError {
+  const cause = `a filter in the own group of the job queue ${queue} would discard all other jobs`;
+  const remedy = `give one worker a handler for each tag, like work({ mail: sendMail, text: sendText }), or give each kind of job its own queue. A further group with another name may filter: jobs('${queue}', { group, consumeFromWhere })`;
+  return new LedgerError('BAD_REQUEST', `${cause}: ${remedy}`);
 }
 
 /** Separates the handlers of the tags from their options. */

@@ -170,7 +170,7 @@ describe.each(['consumer', 'popConsumer'] as const)('%s', (kind) => {
     const store = new SqliteMarks(new DatabaseSync(':memory:'));
     const inTransaction = idempotentInTransaction({ store }, (message) => done.push(message.text()));
     const handler = idempotent({ ...marks, store: new MemoryMarks() }, inTransaction);
-    await start(kind, { ...place, topics: [topic, other.topic], filter: 'a || b', handler });
+    await start(kind, { ...place, group: `${topic}-readers`, topics: [topic, other.topic], filter: 'a || b', handler });
     await vi.waitFor(() => expect([sorted(done), duplicates]).toEqual([['a', 'b'], 2]), WAIT);
   });
 });

@@ -132,7 +132,7 @@ test.each(['consumer', 'popConsumer'] as const)(
     await client.producer().send({ topic: words, body: 'a' });
     const retried = new Set<unknown>();
     const consumer = client[kind]({
-      group: numbers.name,
+      group: `${numbers.name}-readers`,
       topics: [numbers, words],
       consumeFromWhere: 'first',
       retryBackoffBaseMs: 1,

@@ -3,8 +3,8 @@ import type { Admin } from '../../../src/index.ts';
 import { simulate } from './cluster.ts';
 
 const REMOVALS: Readonly<Record<string, (admin: Admin) => Promise<unknown>>> = {
-  delete: (admin) => admin.deleteGroup('g'),
-  forget: (admin) => admin.forgetTopic('g', 'T'),
+  delete: (admin) => admin.deleteGroup('g', { force: true }),
+  forget: (admin) => admin.forgetTopic('g', 'T', { force: true }),
 };
 
 test.each(Object.entries(REMOVALS))(
@@ -64,21 +64,26 @@ test('a worker on another topic does not keep its group from forgetting one', ()
     const [old, current] = [workerOn('T'), workerOn('U')];
     await Promise.all([old.start(), current.start(), sleep(1_000)]);
     await old.close();
-    expect(await app.admin().forgetTopic('g', 'T')).toBe(0);
+    expect(await app.admin().forgetTopic('g', 'T', { force: true })).toBe(0);
   }));
 
-test.each<[string, (admin: Admin, options: { force?: boolean }) => Promise<unknown>]>([
-  ['delete', (admin, options) => admin.deleteGroup('T', options)],
-  ['forget', (admin, options) => admin.forgetTopic('T', 'T', options)],
-])("%s needs force for a job queue's own group", (_, remove) =>
+test.each<[string, (admin: Admin, group: string, options: { force?: boolean }) => Promise<unknown>]>([
+  ['delete', (admin, group, options) => admin.deleteGroup(group, options)],
+  ['forget', (admin, group, options) => admin.forgetTopic(group, 'T', options)],
+])("%s needs force for the group with its queue's name, and for a queue's only group", (_, remove) =>
   simulate(1, ['a', 'b'], async ({ client }) => {
     const app = client();
+    const admin = app.admin();
     const jobs = app.jobs('T');
     await jobs.create();
     await jobs.add('x');
+    for (const group of ['further', 'last']) await app.jobs('T', { group, consumeFromWhere: 'first' }).register();
 
-    await expect(remove(app.admin(), {})).rejects.toThrow('would run all stored jobs again');
-    expect(await app.admin().lag('T')).toBe(1);
-    await remove(app.admin(), { force: true });
+    await remove(admin, 'further', {});
+    for (const group of ['T', 'last']) {
+      await expect(remove(admin, group, {})).rejects.toThrow('could run all stored jobs again');
+      expect(await admin.lag(group)).toBe(1);
+      await remove(admin, group, { force: true });
+    }
   }),
 );

@@ -205,7 +205,7 @@ test('a deleted group is no longer in the way of a new one', () =>
   simulate(1, ['a'], async (cluster) => {
     const app = await withTopic(cluster);
     await app.jobs('mails', { group: 'old' }).add('a');
-    await app.admin().deleteGroup('old');
+    await app.admin().deleteGroup('old', { force: true });
     expect(await drain(cluster, app.jobs('mails'))).toEqual(['a']);
   }));
 

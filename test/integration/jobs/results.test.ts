@@ -80,22 +80,22 @@ describe('outcome()', () => {
   test('agrees with state(), which is not `finished` for a job that was passed without a run', () =>
     simulate(['a'], async ({ client, sleep }) => {
       const app = client();
-      const jobs = app.jobs('T', KEEP);
+      const jobs = app.jobs('T', { ...KEEP, group: 'audit', consumeFromWhere: 'first' });
       const skipped = await jobs.add('x');
-      await app.admin().skipAccumulatedMessages('T', 'T');
+      await app.admin().skipAccumulatedMessages('audit', 'T');
       const expired = await jobs.add('x', { ttlMs: 5, keepResult: 'state' });
       const filtered = await jobs.add('x', { tag: 'other' });
       const plain = await jobs.add('x', { ttlMs: 5, keepResult: false });
       const inTime = await jobs.add('x', { tag: 'mine', ttlMs: 5_000, keepResult: 'state' });
       await sleep(100);
-      await app.popConsumer({ group: 'T', topic: 'T', filter: 'mine', handler: () => {} }).start();
+      await jobs.work(() => {}, { filter: 'mine' });
       await sleep(10_000);
 
       const all = [skipped, expired, filtered, plain, inTime];
       const states = await Promise.all(all.map(async (job) => (await jobs.state(job))?.state));
       expect(states).toEqual(['unknown', 'expired', 'unknown', 'expired', 'finished']);
       expect(await jobs.get(expired)).toMatchObject({ state: 'expired' });
-      expect((await new SocketlessHttp(app).call(`GET T/jobs/${expired.msgId}`)).json).toMatchObject({
+      expect((await new SocketlessHttp(app).call(`GET T/jobs/${expired.msgId}?group=audit`)).json).toMatchObject({
         state: 'expired',
       });
     }));

@@ -98,7 +98,7 @@ test('occurrences are skipped while the last one waits, runs or waits for a retr
     expect(Math.round(((endsMs.at(-1) as number) - (endsMs.at(-6) as number)) / 1_000)).toBe(10);
   }));
 
-test("work() refuses a filter in the queue's own group, and a further group may have one", () =>
+test("a filter is refused in the queue's own group, and a further group may have one", () =>
   simulate(async ({ client }) => {
     const app = client();
     const own = app.jobs('notes');
@@ -106,6 +106,11 @@ test("work() refuses a filter in the queue's own group, and a further group may 
     await own.addMany(['mail', 'text'].map((tag) => ({ body: 'x', tag })));
     for (const options of [{ filter: 'mail' }, { filter: () => false }, { sql: "TAGS = 'mail'" }])
       await expect(own.work(() => {}, options)).rejects.toThrow('a handler for each tag');
+
+    const script = { group: 'notes', subscriptions: [{ topic: 'notes', filter: 'mail' }] };
+    expect(() => app.popConsumer(script)).toThrow('a handler for each tag');
+    const onlyGroup = app.jobs('letters', { group: 'senders' });
+    await expect(onlyGroup.work(() => {}, { filter: 'mail' })).rejects.toThrow('a handler for each tag');
 
     const ran: unknown[] = [];
     const audit = app.jobs('notes', { group: 'audit', consumeFromWhere: 'first' });

@@ -3,10 +3,10 @@ import { describe, expect, test } from 'vitest';
 import {
   type AddOptions,
   type JobQueue,
+  type JobQueueOptions,
   type LedgerClient,
   type LedgerError,
   NonRetryableError,
-  type PopConsumerOptions,
   type PoppedMessage,
 } from '../../../src/index.ts';
 import { dlqTopicOf, SCHEDULE_TOPIC, WHEEL_TOPIC } from '../../../src/protocol/names.ts';
@@ -21,11 +21,11 @@ interface Scene {
   readonly queue: JobQueue;
 }
 
-function inQueue(play: (scene: Scene) => Promise<void>): Promise<void> {
+function inQueue(play: (scene: Scene) => Promise<void>, options: JobQueueOptions = {}): Promise<void> {
   return simulate(1, ['a'], async (cluster) => {
     const client = cluster.client();
     await client.admin().createTopic('hooks', { queues: 1 });
-    await play({ cluster, client, queue: client.jobs('hooks') });
+    await play({ cluster, client, queue: client.jobs('hooks', options) });
   });
 }
 
@@ -38,27 +38,21 @@ async function restart({ cluster }: Scene): Promise<void> {
 type Handler = (job: PoppedMessage) => void;
 type Start = (scene: Scene, handler: Handler, options: object) => Promise<{ close(): Promise<void> }>;
 
-/** Not by work(), which refuses a filter in the queue's own group. */
-async function startWorker({ client }: Scene, options: Omit<PopConsumerOptions, 'group'>): ReturnType<Start> {
-  const worker = client.popConsumer({ ...options, group: 'hooks', topic: 'hooks' });
-  await worker.start();
-  return worker;
-}
-
 const WORKERS: Record<string, Start> = {
-  plain: (scene, handler, options) => startWorker(scene, { ...options, handler }),
-  ordered: (scene, handler, options) => startWorker(scene, { ...options, handler, ordered: true }),
-  limited: async (scene, handler, options) => {
-    await scene.queue.limit({ messages: 100, perMs: 1_000 });
-    return startWorker(scene, { ...options, handler });
+  plain: ({ queue }, handler, options) => queue.work(handler, options),
+  ordered: ({ queue }, handler, options) => queue.work(handler, { ...options, ordered: true }),
+  limited: async ({ queue }, handler, options) => {
+    await queue.limit({ messages: 100, perMs: 1_000 });
+    return queue.work(handler, options);
   },
-  batch: (scene, handler, options) =>
-    startWorker(scene, { ...options, batchSize: 4, batchHandler: (jobs) => jobs.forEach(handler) }),
+  batch: ({ queue }, handler, options) =>
+    queue.work({ ...options, batchSize: 4, batchHandler: (jobs) => jobs.forEach(handler) }),
 };
 
 interface End {
   readonly state: string;
   readonly added?: AddOptions;
+  readonly queue?: JobQueueOptions;
   readonly worker?: object;
   /** Its handler fails this job. */
   readonly fails?: true;
@@ -75,7 +69,12 @@ const ENDS: Record<string, End> = {
   'finishes in time': { state: 'finished', added: { ttlMs: 2_000 } },
   'expires while it waits': { state: 'expired', added: { ttlMs: 200 }, before: ({ cluster }) => cluster.sleep(600) },
   'fails until it expires': { state: 'expired', added: { ttlMs: 2_000 }, fails: true, worker: retryAfter(200) },
-  'is filtered out': { state: 'unknown', added: { tag: 'other' }, worker: { filter: 'wanted' } },
+  'is filtered out': {
+    state: 'unknown',
+    added: { tag: 'other' },
+    queue: { group: 'audit', consumeFromWhere: 'first' },
+    worker: { filter: 'wanted' },
+  },
   'is skipped while it waits': { state: 'unknown', before: skip },
   'is skipped before its retry': { state: 'unknown', fails: true, worker: retryAfter(HOUR_MS), later: skip },
   'is removed': { state: 'removed', before: ({ queue }, msgId) => queue.remove(msgId) },
@@ -114,7 +113,7 @@ describe.each(Object.entries(ENDS))('a job that %s', (_, end) => {
       expect(finished.includes('subject')).toBe(end.state === 'finished');
       if (keepResult)
         expect((await queue.outcome(subject)).state).toBe(end.state === 'finished' ? 'finished' : 'skipped');
-    }),
+    }, end.queue),
   );
 });
 

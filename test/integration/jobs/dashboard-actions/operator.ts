@@ -24,7 +24,7 @@ import type { RemovableState } from '../../../../src/protocol/operations/job-lis
 import { query } from '../../../unit/dashboard/fake-cluster.ts';
 import type { Cluster } from '../cluster.ts';
 
-export const GROUP = 'mails';
+export const GROUP = 'mailer';
 export const TOPIC = 'mails';
 const QUEUE = { group: GROUP, topic: TOPIC } as const;
 

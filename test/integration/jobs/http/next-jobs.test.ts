@@ -122,17 +122,18 @@ scenario('if the client leaves, the finish counts and the next job is returned',
   expect(await take('', 1)).toMatchObject([{ body: 'second', attempt: 1 }]);
 });
 
-scenario('a take that is refused is only a warning', async ({ videos, app, http, take, sleep }) => {
-  await videos.add('first');
-  const [first] = await take();
+scenario('a take that is refused is only a warning', async ({ app, http, sleep }) => {
+  const audit = app.jobs('videos', { group: 'audit', consumeFromWhere: 'first' });
+  await audit.add('first');
+  const [first] = (await http.call('POST videos/take?group=audit')).json.jobs;
   await sleep(45_000);
-  await app.popConsumer({ group: 'videos', topic: 'videos', filter: 'other', handler: () => {} }).start();
+  await audit.work(() => {}, { filter: 'other' });
   await sleep(100);
 
   const answer = await http.send(lineOf(first));
   expect(await read(answer)).toMatchObject({ status: 200, json: { jobs: [] } });
   expect(answer.headers['ledgermq-warning']).toMatch(/has finished.*GROUP_MODE_CONFLICT/);
-  expect((await http.call('POST videos/take')).status).toBe(409);
+  expect((await http.call('POST videos/take?group=audit')).status).toBe(409);
 });
 
 scenario(

@@ -3,7 +3,7 @@ import { SEAL_MS } from '../../../../src/protocol/operations/seals.ts';
 import { GROUPS, type Handle, inLab, type Lab, range } from './lab.ts';
 
 const topic = 'orders';
-const group = topic;
+const group = 'billing';
 const KEYS = range(12).map((i) => `o-${i}`);
 
 const grow = ({ topics }: Lab) => topics.update(topic, { queues: 5 });
@@ -22,7 +22,7 @@ const READERS = {
 };
 
 describe.each(Object.entries(READERS))('%s', (name, read) => {
-  const removeAll = ({ app }: Lab) => app.jobs(topic).removeAll({ state: 'waiting' });
+  const removeAll = ({ app }: Lab) => app.jobs(topic, { group }).removeAll({ state: 'waiting' });
   test.each<[string, object, (lab: Lab) => unknown]>([
     ['filtered out', { tag: 'other' }, () => {}],
     ['expired', { ttlMs: 1_000 }, (lab) => lab.sleep(2_000)],

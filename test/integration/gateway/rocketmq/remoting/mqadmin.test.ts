@@ -101,3 +101,14 @@ test('a list gives groups their settings', async () => {
 test('an export gets the system topics of a broker, to leave them out', async () => {
   expect(JSON.parse((await client.ask('getSystemTopicListFromBroker')).body.toString())).toEqual({ topicList: [] });
 });
+
+test("deleteSubGroup is refused for a job queue's own group while its topic exists", async () => {
+  const remove = (): Promise<Frame> => client.ask('deleteSubscriptionGroup', { groupName: 'mails' });
+  await native.jobs('mails').create();
+  await native.jobs('mails').add('x');
+  expect(await remove()).toMatchObject({ code: 29, remark: expect.stringContaining('group delete mails --force') });
+  expect(await admin.lag('mails')).toBe(1);
+
+  await admin.deleteTopic('mails');
+  expect(await remove()).toMatchObject({ code: 0 });
+});
