@@ -1,6 +1,6 @@
 /**
  * The notes with a job's progress stay in their broker group. So a dead letter that is replayed to another one takes
- * its progress along in a property, from which the job continues until it has a note there.
+ * its progress along in a property, which its worker there stores as a note.
  */
 import { Op } from '../../protocol/operations.ts';
 import { Property, type PropertyList } from '../../protocol/properties.ts';
@@ -30,5 +30,5 @@ export async function withProgressFrom(
   if (json === undefined) return [...properties, ending];
 
   const others = properties.filter(([name]) => name !== Property.progress);
-  return [...others, ending, [Property.progress, `${job.group} ${json}`]];
+  return json === '' ? [...others, ending] : [...others, ending, [Property.progress, `${job.group} ${json}`]];
 }

@@ -1,5 +1,7 @@
 import { describe, expect, test, vi } from 'vitest';
+import { JobBatches } from '../../../src/broker/jobs/notes/job-batches.ts';
 import { NoteService } from '../../../src/broker/jobs/notes/service.ts';
+import { StoredEntries } from '../../../src/broker/search/stored-entries.ts';
 import { topicsOf } from '../../../src/client/admin/topics/topic-admin.ts';
 import { openCore } from '../../../src/client/open-core.ts';
 import { NonRetryableError, type PoppedMessage } from '../../../src/index.ts';
@@ -158,6 +160,55 @@ describe('progress', () => {
     { brokerNames: ['a', 'b'] },
   );
 
+  scenario(
+    'that was brought from another broker group ends with a finish',
+    async ({ jobs, letters, run, options, reset }) => {
+      await jobs.add('may', { orderingKey: 'k' });
+      await run(dieAt60);
+      await topicsOf(openCore(options, 'test')).move('T', 'b');
+      await letters.replay((await letters.list()).letters[0] as never);
+      expect(await run()).toEqual({ may: 60 });
+
+      await reset();
+      const begun: unknown[] = [];
+      await run(async (job) => job.brokerName === 'b' && begun.push(await job.lastProgress()));
+      expect(begun).toEqual([undefined]);
+    },
+    { brokerNames: ['a', 'b'] },
+  );
+
+  scenario('of many letters and retries is copied with few reads for each', async ({ jobs, run, passWeek }) => {
+    const bodies = Array.from({ length: 100 }, (_, at) => String(at));
+    await jobs.addMany(bodies.map((body) => ({ body })));
+    await run(dieAt60);
+    const spies = [vi.spyOn(StoredEntries.prototype, 'at'), vi.spyOn(StoredEntries.prototype, 'referenceAt')];
+
+    // The retries wait, and then die, without a note of their own.
+    for (const step of [() => {}, () => jobs.retryAll(), () => run((job) => job.deadLetter('no'))]) {
+      await step();
+      for (const spy of spies) spy.mockClear();
+      await passWeek();
+      expect(spies.flatMap(({ mock }) => mock.calls).length).toBeLessThan(10 * bodies.length);
+    }
+    await jobs.retryAll();
+    expect(await run()).toEqual(Object.fromEntries(bodies.map((body) => [body, 60])));
+  });
+
+  scenario('stays if its letter is retried while the leader looks for the job', async ({ jobs, run, passWeek }) => {
+    await jobs.add('may');
+    await run(dieAt60);
+    await passWeek();
+
+    const { of } = JobBatches.prototype;
+    vi.spyOn(JobBatches.prototype, 'of').mockImplementationOnce(async function (this: JobBatches, ...job) {
+      const batches = await of.apply(this, job);
+      await jobs.retryAll();
+      return batches;
+    });
+    await passWeek();
+    expect(await run()).toEqual({ may: 60 });
+  });
+
   scenario('that full disks refuse is reported to a worker over HTTP', async ({ jobs, take, http }) => {
     await jobs.add('may');
     const [{ receipt }] = await take();
@@ -176,6 +227,19 @@ describe('progress', () => {
       await passWeek();
       await jobs.retryAll();
       expect(await run()).toEqual({ may: 'nothing' });
+    },
+    { settings: { featureLevelAutoRaise: 'off' } },
+  );
+
+  scenario(
+    'that was stored at feature level 14 lasts after the raise',
+    async ({ app, jobs, run, passWeek }) => {
+      await jobs.add('may');
+      await run(dieAt60);
+      await app.jobs('T').core.askLeader('a', Op.featureLevelRaise, { level: 15 });
+      await passWeek();
+      await jobs.retryAll();
+      expect(await run()).toEqual({ may: 60 });
     },
     { settings: { featureLevelAutoRaise: 'off' } },
   );

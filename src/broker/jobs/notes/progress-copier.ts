@@ -1,15 +1,16 @@
-import { LedgerError } from '../../../protocol/errors.ts';
-import { parseMessageId } from '../../../protocol/message-id.ts';
-import { isUnfinished } from '../../../protocol/operations/jobs.ts';
+import { isUnfinished, type JobState } from '../../../protocol/operations/jobs.ts';
 import { MAX_NOTES } from '../../../protocol/operations/notes.ts';
 import type { PendingCommands } from '../../proposals/pending-commands.ts';
+import type { Reader } from '../../pull/reader.ts';
 import { LevelOf } from '../../settings/state/feature-level.ts';
+import type { CommandOf } from '../../state/commands.ts';
 import type { TopicState } from '../../topics/state/topics.ts';
 import type { JobStates } from '../job-state.ts';
 import { entriesAt, listedIn, stretchesOf } from '../kept-results/entry-lists.ts';
 import type { ReaderParts } from '../kept-results/kept-reader.ts';
-import type { Tracer } from '../trace.ts';
-import { type FoundNote, type NoteReader, notesOf } from './note-reader.ts';
+import { type KnownPlaces, newKnownPlaces, type Place } from './job-batches.ts';
+import { LetterSet } from './letter-set.ts';
+import { type NoteReader, notesOf } from './note-reader.ts';
 import type { ProgressReader } from './progress-reader.ts';
 import type { ProgressCopy } from './state/commands.ts';
 
@@ -21,14 +22,25 @@ interface Parts extends ReaderParts {
   readonly notes: NoteReader;
   readonly progress: ProgressReader;
   readonly states: JobStates;
-  readonly tracer: Tracer;
+  readonly reader: Reader;
 }
 
-/** Jobs of one topic and group. */
+/** Jobs of one topic and group that have progress in one stretch of the log. */
 interface Jobs {
   readonly topic: TopicState;
   readonly group: string;
+  /** Of the stretch. */
+  readonly end: number;
   readonly ids: Set<string>;
+}
+
+/** One search for the progress that a trim would delete, and what it has read for the next jobs. */
+interface Search {
+  readonly trimPosition: number;
+  readonly signal: AbortSignal;
+  readonly places: KnownPlaces;
+  /** By group. */
+  readonly letters: Map<string, LetterSet>;
 }
 
 /**
@@ -39,8 +51,8 @@ interface Jobs {
  * long as its job, and leaves the disks with it.
  *
  * Results have a time and a quota, and the oldest give way. That would make a job repeat its work without a sign. So
- * only the disks bound progress, as they bound a backlog: if the copies do not fit, the trim is not made, and retention
- * reports why.
+ * only the disks bound progress, as they bound a backlog: if the copies do not fit, retention makes a shorter trim,
+ * or waits and reports why.
  */
 export class ProgressCopier {
   readonly #parts: Parts;
@@ -59,33 +71,41 @@ export class ProgressCopier {
 
   /**
    * Safe to repeat, also by another leader: it copies nothing twice.
-   * @throws LedgerError DISK_FULL if the copies need more than `roomBytes`; as Tracer.follow(), and any error of a command
+   * @returns false if the copies need more than `roomBytes`. It then makes none: they would free nothing, and take the
+   * space in which jobs can still finish or be removed
+   * @throws LedgerError REPAIRING, INTERNAL, and any error of a command
    */
-  async copyBefore(position: number, roomBytes: number, signal: AbortSignal): Promise<void> {
+  async copyBefore(position: number, roomBytes: number, signal: AbortSignal): Promise<boolean> {
     const { commands, context } = this.#parts;
     const from = Math.max(context.state.startPosition(), this.#done?.signal === signal ? this.#done.position : 0);
 
-    let bytes = 0;
-    for (const [begin, end] of stretchesOf(from, position)) {
+    // A copy is no larger than its note, so roomy disks need no count.
+    if (position - from > roomBytes) {
+      let bytes = 0;
+      for await (const { copies } of this.#commands(from, position, signal)) {
+        for (const copy of copies) bytes += sizeOf(copy);
+        if (bytes > roomBytes) return false;
+      }
+    }
+
+    for await (const command of this.#commands(from, position, signal)) await commands.commit(command);
+    this.#done = { signal, position: Math.max(from, position) };
+    return true;
+  }
+
+  async *#commands(from: number, to: number, signal: AbortSignal): AsyncGenerator<CommandOf<'progressCopies'>> {
+    const search: Search = { trimPosition: to, signal, places: newKnownPlaces(), letters: new Map() };
+    for (const [begin, end] of stretchesOf(from, to)) {
       for (const jobs of await this.#jobsIn(begin, end)) {
-        for await (const copies of this.#rounds(jobs, position, signal)) {
-          for (const copy of copies) bytes += sizeOf(copy);
-          if (bytes > roomBytes) {
-            const remedy = 'add disk space, or finish or remove the jobs and dead letters that have progress';
-            throw new LedgerError(
-              'DISK_FULL',
-              `the disks have no room to copy the progress of unfinished jobs: ${remedy}`,
-            );
-          }
-          await commands.commit({ type: 'progressCopies', group: jobs.group, topicId: jobs.topic.id, copies });
+        for await (const copies of this.#rounds(jobs, search)) {
+          yield { type: 'progressCopies', group: jobs.group, topicId: jobs.topic.id, copies };
         }
       }
       signal.throwIfAborted();
-      this.#done = { signal, position: end };
     }
   }
 
-  /** The jobs with progress in this part of a stretch, without those that have obviously finished. */
+  /** Leaves out the jobs that have finished where they wrote their note. Nearly all have, and they need no search. */
   async #jobsIn(begin: number, end: number): Promise<Iterable<Jobs>> {
     const { topics } = this.#parts.context.state;
     const positions = await listedIn(this.#parts, 'progress', begin, end);
@@ -97,29 +117,28 @@ export class ProgressCopier {
       if (notes === null || topic === undefined) continue;
 
       const { group } = notes;
-      const { ids } = all.getOrInsertComputed(`${topic.id} ${group}`, () => ({ topic, group, ids: new Set() }));
-      for (const [id, note] of notes.byId) if (!this.#hasFinishedAt(topic, group, note)) ids.add(id);
+      const jobs = all.getOrInsertComputed(`${topic.id} ${group}`, () => ({ topic, group, end, ids: new Set() }));
+      for (const [id, note] of notes.byId) if (this.#stateAt(jobs, note).state !== 'finished') jobs.ids.add(id);
     }
     return all.values();
   }
 
-  /** Nearly all jobs have finished where they wrote their note, which the tables tell without a search. */
-  #hasFinishedAt(topic: TopicState, group: string, { queueId, offset }: FoundNote): boolean {
+  #stateAt({ topic, group }: Jobs, { queueId, offset }: Place): Pick<JobState, 'state'> {
     const queue = topic.queues[queueId];
     // The tables no longer know whether a deleted job has become a dead letter.
-    if (queue === undefined || offset < queue.minOffset || queue.gaps.has(offset)) return false;
-    return this.#parts.states.inQueue(group, queue, offset).state === 'finished';
+    if (queue === undefined || offset < queue.minOffset || queue.gaps.has(offset)) return { state: 'notRetained' };
+    return this.#parts.states.inQueue(group, queue, offset);
   }
 
-  async *#rounds({ topic, group, ids }: Jobs, position: number, signal: AbortSignal): AsyncGenerator<ProgressCopy[]> {
+  async *#rounds(jobs: Jobs, search: Search): AsyncGenerator<ProgressCopy[]> {
     const { scheduler } = this.#parts.context;
     let copies: ProgressCopy[] = [];
     let bytes = 0;
 
-    for (const id of ids) {
+    for (const id of jobs.ids) {
       if (scheduler.shouldYield()) await scheduler.pause('background');
-      signal.throwIfAborted();
-      const copy = await this.#copyOf(topic, group, id, position);
+      search.signal.throwIfAborted();
+      const copy = await this.#copyOf(jobs, id, search);
       if (copy === null) continue;
 
       copies.push(copy);
@@ -132,18 +151,28 @@ export class ProgressCopier {
     if (copies.length > 0) yield copies;
   }
 
-  /** @returns null if the job loses nothing by a trim at that position */
-  async #copyOf(topic: TopicState, group: string, id: string, position: number): Promise<ProgressCopy | null> {
-    const { notes, progress, states, tracer } = this.#parts;
-    const note = await progress.current(topic, group, id);
-    if (note === undefined || note.position >= position) return null;
-    if ((await notes.progress(topic, group, id, position))?.json === note.json) return null;
+  /** @returns null if the job loses nothing with this stretch */
+  async #copyOf(jobs: Jobs, id: string, search: Search): Promise<ProgressCopy | null> {
+    const { notes, progress } = this.#parts;
+    const { topic, group } = jobs;
+    const note = await notes.progress(topic, group, id);
+    if (note === undefined || note.position >= jobs.end) return null;
+    if ((await notes.progress(topic, group, id, search.trimPosition))?.json === note.json) return null;
 
-    const mayRun = await tracer.follow(topic, parseMessageId(id), [group], (trace) => {
-      const state = states.of(group, trace);
-      return !trace.isComplete || isUnfinished(state) || state.letter !== undefined;
-    });
-    return mayRun ? [note.queueId, note.offset, id, note.json] : null;
+    // A job that has left the place of its note may be a dead letter, or may have been replayed to another place.
+    const hasLeft = !isUnfinished(this.#stateAt(jobs, note));
+    const letters = search.letters.getOrInsertComputed(group, () => new LetterSet(this.#parts, group));
+    if (hasLeft) await letters.update();
+    const batches = await progress.batches.of(topic.id, id, search.places);
+
+    const places = [note, ...batches.flatMap(({ replayPlaces }) => replayPlaces)];
+    if (hasLeft && !places.some((place) => isUnfinished(this.#stateAt(jobs, place)))) {
+      await letters.update();
+      if (!batches.some((batch) => letters.has(batch))) return null;
+    }
+
+    const hasEnded = (await progress.remainderOf(topic, group, note, batches)) !== note.json;
+    return hasEnded ? null : [note.queueId, note.offset, id, note.json];
   }
 }
 

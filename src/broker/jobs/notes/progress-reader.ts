@@ -1,26 +1,18 @@
-import { readU53 } from '../../../base/bytes.ts';
-import { ENTRY_HEADER_BYTES, Entry } from '../../../log/layout.ts';
-import { parseMessageId } from '../../../protocol/message-id.ts';
-import { Property } from '../../../protocol/properties.ts';
-import { EntryType } from '../../../replica/types.ts';
 import { positionsWithKey } from '../../search/key-positions.ts';
 import type { PlainCommand } from '../../state/commands.ts';
 import type { TopicState } from '../../topics/state/topics.ts';
 import type { ReaderParts } from '../kept-results/kept-reader.ts';
 import { finishHash } from '../state/finish-hash.ts';
-import { propertyOf, type Tracer } from '../trace.ts';
+import { JobBatches, type JobInBatch, type Place } from './job-batches.ts';
 import { commandsIn, type FoundNote, type NoteReader } from './note-reader.ts';
 
 interface Parts extends ReaderParts {
   readonly notes: NoteReader;
-  readonly tracer: Tracer;
 }
 
-interface Place {
+interface Job extends Place {
   readonly group: string;
   readonly topicId: number;
-  readonly queueId: number;
-  readonly offset: number;
 }
 
 /**
@@ -30,54 +22,61 @@ interface Place {
  */
 export class ProgressReader {
   readonly #parts: Parts;
+  readonly batches: JobBatches;
 
   constructor(parts: Parts) {
     this.#parts = parts;
+    this.batches = new JobBatches(parts);
   }
 
-  /** @param id in upper case @throws LedgerError REPAIRING, INTERNAL */
-  async current(topic: TopicState, group: string, id: string): Promise<FoundNote | undefined> {
+  /**
+   * @param id in upper case
+   * @returns the JSON. It is empty after a finish, which also ends the progress that a replay has brought along
+   * @throws LedgerError REPAIRING, INTERNAL
+   */
+  async current(topic: TopicState, group: string, id: string): Promise<string | undefined> {
     const { context, notes } = this.#parts;
     for (;;) {
       const start = context.state.startPosition();
       const note = await notes.progress(topic, group, id);
-      const hasEnded = note !== undefined && (await this.#hasEnded(topic, group, id, note));
+      const json = note && (await this.remainderOf(topic, group, note, await this.batches.of(topic.id, id)));
       // After a trim, the note may be a copy in the part of the index that was searched first.
-      if (context.state.startPosition() === start) return hasEnded ? undefined : note;
+      if (context.state.startPosition() === start) return json;
     }
   }
 
-  async #hasEnded(topic: TopicState, group: string, id: string, note: FoundNote): Promise<boolean> {
-    const { entries, tracer } = this.#parts;
-    const places: Place[] = [{ group, topicId: topic.id, queueId: note.queueId, offset: note.offset }];
+  /** Like current(), for a job's newest note and its batches. */
+  async remainderOf(
+    topic: TopicState,
+    group: string,
+    note: FoundNote,
+    batches: readonly JobInBatch[],
+  ): Promise<string | undefined> {
+    // A copy counts only once its note has left the log. So every entry of the log is later than that note.
+    const writtenAt = note.isCopy ? -1 : note.position;
+    if (batches.some(({ position, endsProgressOf }) => endsProgressOf === group && position > writtenAt))
+      return undefined;
 
-    for (const { entry, index } of await tracer.replaysOf(topic, parseMessageId(id))) {
-      const isLater = entry[Entry.type] !== EntryType.relocated && readU53(entry, Entry.position) > note.position;
-      if (isLater && propertyOf(entry.subarray(ENTRY_HEADER_BYTES), index, Property.endsProgress) === group)
-        return true;
-
-      // A replay can finish without a note of its own.
-      for (const { queue, baseOffset } of await entries.placesOf(entry))
-        places.push({ group, topicId: topic.id, queueId: queue.queueId, offset: baseOffset + index });
+    // A replay can finish without a note of its own.
+    for (const { queueId, offset } of [note, ...batches.flatMap(({ replayPlaces }) => replayPlaces)]) {
+      if (await this.#hasFinished({ group, topicId: topic.id, queueId, offset }, writtenAt)) return '';
     }
-
-    for (const place of places) if (await this.#hasFinished(place, note.position)) return true;
-    return false;
+    return note.json;
   }
 
   /** The index has only hashes, so each hit is compared with its entry. */
-  async #hasFinished(place: Place, afterPosition: number): Promise<boolean> {
+  async #hasFinished(job: Job, afterPosition: number): Promise<boolean> {
     const { entries, ids } = this.#parts;
-    const hash = finishHash(place.group, place.queueId, place.offset);
-    for (const position of await positionsWithKey(ids, place.topicId, hash)) {
+    const hash = finishHash(job.group, job.queueId, job.offset);
+    for (const position of await positionsWithKey(ids, job.topicId, hash)) {
       if (position <= afterPosition) break;
-      if (commandsIn(await entries.at(position)).some((command) => acknowledges(command, place))) return true;
+      if (commandsIn(await entries.at(position)).some((command) => acknowledges(command, job))) return true;
     }
     return false;
   }
 }
 
-function acknowledges(command: PlainCommand, { group, topicId, queueId, offset }: Place): boolean {
+function acknowledges(command: PlainCommand, { group, topicId, queueId, offset }: Job): boolean {
   if (command.type === 'popAck') {
     return command.receipts.some(
       ([name, id, inQueue, , at]) => name === group && id === topicId && inQueue === queueId && at === offset,

@@ -3,7 +3,7 @@ import type { NoteKind } from '../../../../src/protocol/operations/notes.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { Property } from '../../../../src/protocol/properties.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
-import { SmallDisks } from '../retention/backlog/small-disks.ts';
+import { SEGMENT, SmallDisks } from '../retention/backlog/small-disks.ts';
 
 const idHigh = Uint8Array.of(9, 9, 9, 9, 9, 9, 9, 9);
 export const JOBS = { topic: 'jobs', group: 'g' };
@@ -11,8 +11,8 @@ export const idOf = (low: number) => formatMessageId({ high: idHigh, low });
 
 /** A broker with jobs that keep their results. */
 export class Notes extends SmallDisks {
-  constructor() {
-    super();
+  constructor(options?: { percent: number }) {
+    super(options);
     this.place('g', 0);
   }
 
@@ -24,6 +24,12 @@ export class Notes extends SmallDisks {
         0,
         makeBatch({ idHigh, idLow, properties: [[[Property.keepResult, 'g']]] }),
       );
+  }
+
+  /** Fills the disks with other files, until so many segments' worth is free. */
+  leaveFree(segments: number): void {
+    const logBytes = this.broker.replica.diskBytes(this.state.startPosition(), this.state.endPosition);
+    this.foreign.fill(22 - segments - logBytes / SEGMENT);
   }
 
   async take() {
