@@ -30,9 +30,9 @@ export interface OutcomeStore<Tx> {
   /**
    * Stores `proposal` as the id of the table, unless it has one. With this method, each half message names its table,
    * and producers with another table do not roll it back.
-   * @returns the id of the table, which prune() must keep
+   * @returns the id of the table, which prune() must keep; undefined if it cannot be read
    */
-  tableId?(proposal: string): Promise<string>;
+  tableId?(proposal: string): Promise<string | undefined>;
   /**
    * Whether the table was created after this time, in ms since 1970. An earlier table may have had the outcome of a
    * message from then.

@@ -1,5 +1,6 @@
 import { DatabaseSync } from 'node:sqlite';
 import { expect, test, vi } from 'vitest';
+import { PostgresOutcomes } from '../../../src/client/transactions/postgres-outcomes.ts';
 import { SqliteOutcomes } from '../../../src/client/transactions/sqlite-outcomes.ts';
 import type { ErrorCode } from '../../../src/protocol/errors.ts';
 import { Op } from '../../../src/protocol/operations.ts';
@@ -60,4 +61,32 @@ test.each<[string, Record<string, number>, number, number]>([
 
 test('no outcome is pruned while a broker group does not say what is open', async () => {
   expect(await sendWith({})).toMatchObject({ end: 7, prunedDays: [] });
+});
+
+test('a sender reads the id of its table once a minute, because an emptied table gets another one', async () => {
+  const group = new ScriptedGroup();
+  const answers: Record<number, object | ErrorCode> = {
+    [Op.transactionEnd]: { offset: 7 },
+    [Op.transactionList]: 'NOT_READY',
+  };
+  group.transactions = ({ op }) => answers[op] ?? {};
+  using database = new DatabaseSync(':memory:');
+  const store = new SqliteOutcomes(database, { clock: group.clock });
+  const tableId = vi.spyOn(store, 'tableId');
+  const producer = group.client().databaseProducer({ group: 'tills', store });
+
+  const reads: number[] = [];
+  for (let sends = 0; sends < 3; sends++) {
+    await Promise.all([producer.sendInTransaction({ topic: 't', body: '' }, () => {}), group.clock.run(40_000)]);
+    reads.push(tableId.mock.calls.length);
+  }
+  expect(reads).toEqual([1, 1, 2]);
+});
+
+test('a PostgreSQL client that returns no rows gets no id, because each read would invent another one', async () => {
+  const store = new PostgresOutcomes(async () => ({
+    query: async (command: string) => ({ command, rowCount: 1 }),
+    release: () => {},
+  }));
+  expect(await store.tableId('proposal')).toBeUndefined();
 });
