@@ -10,6 +10,7 @@ test.each([
   ['[{"id": 1},\n {"id": 2}]', 1],
   ['{"id": 1,\n "total": 2}', 1],
   ['\n{}\nnull\n{\n  "id": 1\n}', 4],
+  ['"o-1"\n-1.5\ntrue\n{\n  "id": 1\n}', 4],
 ])('JSON of several lines is refused: %j', async (text, line) => {
   await expect(linesOf(text)).rejects.toThrow(new RegExp(`line ${line} begins JSON of several lines.*jq -c`));
 });
