@@ -68,3 +68,7 @@ test.each(['2031-03-01 08:00', '2031-03-01', 'tomorrow 08:00', 'now', '+3000d'])
     expect(() => scheduleWith(`"startAt": "${time}"`)).toThrow('a time with its zone');
   },
 );
+
+test('a duration as a time is not told to add a sign, which would be refused, too', () => {
+  expect(() => scheduleWith('"startAt": "2h"')).toThrow(/^(?!.*no sign).*a time with its zone/s);
+});
