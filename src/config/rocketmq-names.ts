@@ -19,11 +19,11 @@ const REPLACEMENTS: Readonly<Record<string, string>> = {
 };
 
 /**
- * @param name a key, or a variable without its prefix
+ * @param name a key, a flag, or a variable without its prefix
  * @returns the end of a message about this unknown name; null unless it is RocketMQ's
  */
 export function rocketmqAdvice(name: string): string | null {
-  const plain = name.replaceAll('_', '').toLowerCase();
+  const plain = name.replace(/[_-]/g, '').toLowerCase();
   const key = Object.keys(REPLACEMENTS).find((each) => each.toLowerCase() === plain);
   return key === undefined ? null : `; in place of RocketMQ's ${key}, use ${REPLACEMENTS[key]}`;
 }

@@ -1,6 +1,7 @@
 import type { Command, CommanderError } from 'commander';
 import { isLoopback } from '../../base/host-port.ts';
 import { nearestName } from '../../base/nearest.ts';
+import { rocketmqAdvice } from '../../config/rocketmq-names.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { isSharedTopic } from '../../protocol/names.ts';
 import { type Context, NoBrokerError, programName } from '../context.ts';
@@ -68,6 +69,9 @@ function explainSilence(context: Context, endpoints: readonly string[]): void {
   );
 }
 
+/** Whether the options of this command are the settings of a broker. */
+export const takesSettings = (command: Command): boolean => command.options.some(({ long }) => long === '--replica-id');
+
 /**
  * Suggests an option where commander has found none: it knows only typing errors, not another unit as in
  * --retention-days.
@@ -75,6 +79,13 @@ function explainSilence(context: Context, endpoints: readonly string[]): void {
 export function suggestOption(context: Context, error: CommanderError, command: Command): void {
   const [, typed] = /^error: unknown option '(--[^'=]+)[^']*'$/.exec(error.message) ?? [];
   if (typed === undefined) return;
+
+  const replacement = takesSettings(command) ? rocketmqAdvice(typed) : null;
+  if (replacement !== null) {
+    note(context, `there is no such setting${replacement}`);
+    return;
+  }
+
   const options = command.options.flatMap(({ long, hidden }) => (long === undefined || hidden ? [] : [long]));
   const meant = nearestName(typed, options);
   if (meant !== null) note(context, `(Did you mean ${meant}?)`);

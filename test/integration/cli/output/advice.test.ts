@@ -70,6 +70,14 @@ test('an option with another unit gets a suggestion', async () => {
   expect([exit, stderr]).toEqual([2, "error: unknown option '--retention-days'\n(Did you mean --retention-hours?)\n"]);
 });
 
+test.each([
+  ['--broker-id', "there is no such setting; in place of RocketMQ's brokerId, use replicaId"],
+  ['--broker-nmae', '(Did you mean --broker-name?)'],
+])('the flag %s of a broker gets one remedy', async (flag, remedy) => {
+  const { exit, stderr } = await cli(['broker', flag, '0']);
+  expect([exit, ...stderr.trim().split('\n').slice(1)]).toEqual([2, expect.stringContaining(remedy)]);
+});
+
 async function explained(error: Error): Promise<string> {
   const stderr = new PassThrough();
   await explain({ env: {}, stderr } as unknown as Context, error, null);
