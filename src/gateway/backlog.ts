@@ -3,6 +3,11 @@ import type { Scheduler } from '../io/scheduler.ts';
 
 /** A connection with more waiting frames than this lets the next one go first. */
 const FRAMES_PER_STEP = 32;
+/**
+ * A step handles this much even if the budget is used up. On an overloaded broker, each connection would otherwise get
+ * one frame in each rotation: a whole batch for a sender, but only one of the many small requests that a worker needs.
+ */
+const LEAST_STEP = { frames: 8, bytes: 1_024 } as const;
 
 export interface BacklogPorts {
   handle(frame: Uint8Array): void;
@@ -92,18 +97,26 @@ export class Backlog {
         this.#mustCatchUp = false;
         if (!this.#ports.catchUp()) this.#mustCatchUp = true;
       }
-      for (let left = FRAMES_PER_STEP; left > 0 && this.count > 0; left--) {
-        this.#handleOldest();
-        if (this.#scheduler.shouldYield()) break;
-      }
+      this.#handleStep();
     }
     this.#waiting.delete(this);
   }
 
-  #handleOldest(): void {
+  #handleStep(): void {
+    let bytes = 0;
+    for (let frames = 1; frames <= FRAMES_PER_STEP && this.count > 0; frames++) {
+      bytes += this.#handleOldest();
+      const hasHadShare = frames >= LEAST_STEP.frames || bytes >= LEAST_STEP.bytes;
+      if (this.#scheduler.shouldYield() && hasHadShare) return;
+    }
+  }
+
+  /** @returns the size of the frame */
+  #handleOldest(): number {
     const frame = this.#frames.shift() as Uint8Array;
     this.#bytes -= frame.length;
     this.#ports.handle(frame);
     if (this.#frames.length === 0) this.#ports.framesWait(false);
+    return frame.length;
   }
 }

@@ -30,6 +30,8 @@ const CALM_MS = 30_000;
 const CALM_LOAD = 0.2;
 const MODEST_CALLS_PER_SECOND = 1;
 const REPORTS = 4;
+/** A peak can store 40,000 flows, of which so slow a broker finishes 60 a second. */
+const DRAIN_MS = 1_800_000;
 
 class Peak {
   readonly #world: TwoSites;
@@ -43,7 +45,10 @@ class Peak {
     this.#world = world;
     this.#plan = plan;
     this.#greedy = new Callers(plan.kinds, this.#stock, () => this.#nowMs);
-    this.#modest = new Callers([...SENDS, ...LOOKUPS], this.#stock, () => this.#nowMs);
+    // A result waits behind the backlog of its queue, as the guarantees say.
+    const hasBacklogOfCalls = plan.kinds.includes('call') || plan.kinds.includes('flow');
+    const modestKinds = [...SENDS, ...LOOKUPS].filter((kind) => kind !== 'call' || !hasBacklogOfCalls);
+    this.#modest = new Callers(modestKinds, this.#stock, () => this.#nowMs);
   }
 
   async run(): Promise<PeakRecord> {
@@ -165,7 +170,7 @@ class Peak {
   #untilAllIsDone(): Promise<void> {
     const isDone = (): boolean =>
       this.#stock.accounts.unhandled.size === 0 && this.#greedy.openCalls + this.#modest.openCalls === 0;
-    return this.#world.until('all calls have ended, and all confirmed messages are handled', isDone, 600_000);
+    return this.#world.until('all calls have ended, and all confirmed messages are handled', isDone, DRAIN_MS);
   }
 }
 

@@ -11,10 +11,11 @@ const LEAST_RATE_OF_RESULTS = 0.1;
 /** The rate is judged from this slice on: before, the deadlines of the first sends have not come. */
 const FIRST_JUDGED_SLICE = 4;
 const RECOVERY_MS = 10_000;
-/** The longest call of a client that is not greedy. */
-const MODEST_MS = 10_000;
-/** These kinds are two calls, one after the other. */
-const DOUBLE: readonly Made['kind'][] = ['call', 'flow'];
+/**
+ * The longest call of a client that is not greedy. Beside 16 greedy ones an answer takes 2 s, and the first flow of a
+ * client needs six of them.
+ */
+const MODEST_MS = 15_000;
 /** Sends with an unknown outcome, as a part of the successful calls. A change of leader leaves some. */
 const MOST_UNKNOWN = 0.02;
 
@@ -72,7 +73,7 @@ function faultsOf(record: PeakRecord): string[] {
   refuse('calls of the modest client failed', modest.filter(hasFailed));
   refuse(
     'calls of the modest client were slow',
-    modest.filter((made) => made.endedMs - made.beganMs > (DOUBLE.includes(made.kind) ? 2 : 1) * MODEST_MS),
+    modest.filter((made) => made.endedMs - made.beganMs > MODEST_MS),
   );
   return faults;
 }
