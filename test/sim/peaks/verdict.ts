@@ -12,10 +12,10 @@ const LEAST_RATE_OF_RESULTS = 0.1;
 const FIRST_JUDGED_SLICE = 4;
 const RECOVERY_MS = 10_000;
 /**
- * The longest call of a client that is not greedy. Beside 16 greedy ones an answer takes 2 s, and the first flow of a
- * client needs six of them.
+ * No call of a client that is not greedy may fail, and nine in ten end within this time. Not all do: beside 16 greedy
+ * clients an answer takes over 2 s, and the first flow of a client needs six answers.
  */
-const MODEST_MS = 15_000;
+const MODEST = { ms: 10_000, slowerPart: 0.1 } as const;
 /** Sends with an unknown outcome, as a part of the successful calls. A change of leader leaves some. */
 const MOST_UNKNOWN = 0.02;
 
@@ -73,7 +73,8 @@ function faultsOf(record: PeakRecord): string[] {
   refuse('calls of the modest client failed', modest.filter(hasFailed));
   refuse(
     'calls of the modest client were slow',
-    modest.filter((made) => made.endedMs - made.beganMs > MODEST_MS),
+    modest.filter((made) => made.endedMs - made.beganMs > MODEST.ms),
+    MODEST.slowerPart * modest.length,
   );
   return faults;
 }

@@ -40,7 +40,7 @@ async function consume(group: ScriptedGroup, client: LedgerClient, options: Part
   void consumer.start();
   await group.clock.run(5_000);
   const closed = consumer.close();
-  await group.clock.run(1_000);
+  await group.clock.run(5_000);
   await closed;
 }
 

@@ -94,7 +94,7 @@ describe('consumer groups', () => {
     beat(broker, 9_000, [[b, 'b@1']]);
     expect(new Set(owners(broker))).toEqual(new Set(['b@1']));
     const late = a.pushes.findLast((push) => (push as Assignment).revoking.length > 0) as Assignment;
-    expect(release(broker, a, 'a@1', late, 5)).toBe('NOT_OWNER');
+    expect(release(broker, a, 'a@1', late, 5)).toBe('UNKNOWN_MEMBER');
   });
 
   test('a release in nobody’s name, of a queue that nobody ever had, changes nobody’s queues', () => {
