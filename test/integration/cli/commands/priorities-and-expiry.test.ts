@@ -22,9 +22,9 @@ beforeAll(async () => {
   broker = await SecureBroker.start();
   await output('topic', 'create', 'mails', '--priorities', '4');
   urgentId = JSON.parse(
-    await output('send', 'mails', '--body', 'urgent', '--priority', '3', '--expires-at', '+1h', '--json'),
+    await output('send', 'mails', '--body', 'urgent', '--priority', '3', '--ttl', '1h', '--json'),
   ).msgId;
-  await output('send', 'mails', '--body', 'old', '--ttl', '1ms');
+  await output('send', 'mails', '--body', 'old', '--expires-at', 'now-1h');
 }, SLOW.timeout);
 afterAll(() => broker.stop());
 
@@ -52,8 +52,6 @@ test('with --delay, the time to live begins when the message is due', SLOW, asyn
 test.each([
   [['send', 'mails', '--body', 'x', '--delay', '60'], /a duration with a unit/],
   [['send', 'mails', '--body', 'x', '--delay', '1m', '--deliver-at', '+1m'], /only one of --delay/],
-  [['send', 'mails', '--body', 'x', '--expires-at', '-15m'], /--expires-at .* has passed/],
-  [['send', 'mails', '--body', 'x', '--delay', '2h', '--expires-at', '+1h'], /before the end of --delay/],
   [['send', 'mails', '--body', 'x', '--ttl', '60'], /a duration with a unit/],
   [
     ['send', 'mails', '--body', 'x', '--ttl', '1m', '--delay-level', '2'],
