@@ -31,6 +31,6 @@ export async function refuseOwnGroup(port: GroupPort, group: string, topics: rea
 
   const cause = `consumer group ${group} records which jobs of ${own.topic} have finished, so its next worker could run all stored jobs again`;
   const remedy =
-    'to empty the queue, remove its jobs instead. If no worker of the group will start again, add the option force (--force in commands)';
+    'to empty the queue, remove its jobs instead, and to end it, delete its topic first. If no worker of the group will start again, add the option force (--force in commands)';
   throw new LedgerError('BAD_REQUEST', `${cause}: ${remedy}`);
 }

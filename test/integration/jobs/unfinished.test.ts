@@ -139,6 +139,18 @@ describe('progress', () => {
     await passWeek();
     await jobs.retryAll();
     expect(await run()).toEqual({ same: 60, new: 'nothing' });
+
+    // The retried letters were copies of retention, and go with it.
+    await passWeek();
+    expect((await letters.list()).letters).toEqual([]);
+  });
+
+  scenario('of an earlier body is not shown when the replay has finished', async ({ jobs, letters, run }) => {
+    const { msgId } = await jobs.add('old');
+    await run(dieAt60);
+    await letters.replay((await letters.list()).letters[0] as never, { body: 'new' });
+    await run();
+    expect(await jobs.state(msgId)).toEqual({ group: 'T', state: 'finished' });
   });
 
   scenario(
@@ -277,4 +289,11 @@ describe('a job whose part has lost its result', () => {
       });
     });
   }
+});
+
+scenario('a job keeps its key while it waits for a year', async ({ jobs, passDays }) => {
+  const kinds = [{ dedupKey: 'plain' }, { dedupKey: 'export', dedupUntil: 'finished' }] as const;
+  for (const options of kinds) await jobs.add('first', options);
+  await passDays(365);
+  for (const options of kinds) expect(await jobs.add('second', options)).toMatchObject({ duplicate: true });
 });

@@ -45,6 +45,15 @@ export class ProgressReader {
     }
   }
 
+  /**
+   * For a finished job: the progress that its finish has ended. That of an earlier body is not its own.
+   * @throws as current()
+   */
+  async last(topic: TopicState, group: string, id: string): Promise<string | undefined> {
+    const note = await this.#parts.notes.progress(topic, group, id);
+    return note && !hasAnotherBody(group, note, await this.batches.of(topic.id, id)) ? note.json : undefined;
+  }
+
   /** Like current(), for a job's newest note and its batches. */
   async remainderOf(
     topic: TopicState,
@@ -52,14 +61,11 @@ export class ProgressReader {
     note: FoundNote,
     batches: readonly JobInBatch[],
   ): Promise<string | undefined> {
-    // A copy counts only once its note has left the log. So every entry of the log is later than that note.
-    const writtenAt = note.isCopy ? -1 : note.position;
-    if (batches.some(({ position, endsProgressOf }) => endsProgressOf === group && position > writtenAt))
-      return undefined;
+    if (hasAnotherBody(group, note, batches)) return undefined;
 
     // A replay can finish without a note of its own.
     for (const { queueId, offset } of [note, ...batches.flatMap(({ replayPlaces }) => replayPlaces)]) {
-      if (await this.#hasFinished({ group, topicId: topic.id, queueId, offset }, writtenAt)) return '';
+      if (await this.#hasFinished({ group, topicId: topic.id, queueId, offset }, writtenAt(note))) return '';
     }
     return note.json;
   }
@@ -75,6 +81,13 @@ export class ProgressReader {
     return false;
   }
 }
+
+/** A copy counts only once its note has left the log. So every entry of the log is later than that note. */
+const writtenAt = ({ isCopy, position }: FoundNote): number => (isCopy ? -1 : position);
+
+/** Whether a replay has ended the note's progress. */
+const hasAnotherBody = (group: string, note: FoundNote, batches: readonly JobInBatch[]): boolean =>
+  batches.some(({ position, endsProgressOf }) => endsProgressOf === group && position > writtenAt(note));
 
 function acknowledges(command: PlainCommand, { group, topicId, queueId, offset }: Job): boolean {
   if (command.type === 'popAck') {
