@@ -182,6 +182,9 @@ export class Destination {
     };
     const entry = (): string => {
       const entries = this.#owner.entries();
+      // The list changes, so the rotation can arrive at the relay that has just fallen silent. Dialling that one again
+      // would take longer than a stream's session has left.
+      if (entries[this.#nextEntry % entries.length] === this.#entry) this.#nextEntry++;
       this.#entry = entries[this.#nextEntry++ % entries.length] ?? this.#entry;
       return this.#entry;
     };
