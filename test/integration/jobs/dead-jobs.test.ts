@@ -222,18 +222,18 @@ test('of two letters whose key the index has lost, retryAll() runs the newer job
     expect(await mails.retryAll()).toMatchObject({ retried: 1, refused });
   }));
 
-test('a key names the retry of its letter after its window, so a repeated retry() runs no other letter', () =>
+test('a key with a window names its newest job, also after the retry of an older one', () =>
   simulate(1, ['a'], async (cluster) => {
     const { mails, recover, bodies } = await outage(cluster);
     const key = { dedupKey: 'k' };
     const first = await mails.add('first', { ...key, dedupWindowMs: 500 });
     await cluster.sleep(1_000);
-    await mails.add('second', { ...key, dedupWindowMs: 500 });
+    const second = await mails.add('second', { ...key, dedupWindowMs: 500 });
     await recover();
 
     await mails.retry(first);
     await mails.idle();
-    expect([(await mails.get(key))?.msgId, await mails.retry(key), bodies()]).toEqual([first.msgId, false, ['first']]);
+    expect([(await mails.get(key))?.msgId, bodies()]).toEqual([second.msgId, ['first']]);
   }));
 
 test('retryAll() leaves the letters of other topics, and refuses a condition that it does not know', () =>

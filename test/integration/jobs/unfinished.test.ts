@@ -297,3 +297,15 @@ scenario('a job keeps its key while it waits for a year', async ({ jobs, passDay
   await passDays(365);
   for (const options of kinds) expect(await jobs.add('second', options)).toMatchObject({ duplicate: true });
 });
+
+scenario('a repeated retry() by a key with a window runs no older letter', async ({ jobs, run, passWeek }) => {
+  for (const body of ['older', 'newer']) {
+    await jobs.add(body, { dedupKey: 'k', dedupWindowMs: 500 });
+    await run(dieAt60);
+  }
+  await passWeek();
+
+  expect(await jobs.retry({ dedupKey: 'k' })).toBe(true);
+  expect(await run()).toEqual({ newer: 60 });
+  expect(await jobs.retry({ dedupKey: 'k' })).toBe(false);
+});
