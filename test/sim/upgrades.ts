@@ -21,6 +21,9 @@ export interface UpgradingBrokers {
 export function upgradingBrokers(seed: number): UpgradingBrokers {
   const lives = new Map<string, number>();
   const oldLives = new Map<string, number>();
+  const raised = new Set<string>();
+  /** By broker group: the replicas of the last membership that a leader has logged. */
+  const members = new Map<string, string[]>();
   const counts = { started: { old: 0, upgraded: 0 }, raises: 0 };
   return {
     get started() {
@@ -35,19 +38,31 @@ export function upgradingBrokers(seed: number): UpgradingBrokers {
       lives.set(name, life);
       if (life === 1 && counts.started.upgraded === 0)
         oldLives.set(name, 1 + ((seed + config.replicaId) % MAX_OLD_LIVES));
-      const old = life <= (oldLives.get(name) ?? 0);
+      const old = !raised.has(config.brokerName) && life <= (oldLives.get(name) ?? 0);
       counts.started[old ? 'old' : 'upgraded']++;
       const seen = (what: string, fields: object): void => {
-        if (what === 'feature level raised' && 'to' in fields && fields.to !== LOWEST_SERVED_LEVEL) counts.raises++;
+        if (what === 'feature level raised' && 'to' in fields && fields.to !== LOWEST_SERVED_LEVEL) {
+          counts.raises++;
+          raised.add(config.brokerName);
+        }
         event(what, fields);
+      };
+      const logged = (what: string, fields: object): void => {
+        if (what === 'membership') members.set(config.brokerName, Object.values(fields).join().split(','));
+        event(what, fields);
+      };
+      // The raise does not wait for a removed replica. If that still runs the older release, it must end.
+      const endedUnlessRemoved = (error: unknown): void => {
+        const isRemoved = members.get(config.brokerName)?.includes(`${config.replicaId}`) === false;
+        if (!(old && isRemoved && String(error).includes('start the newer release'))) ended(error);
       };
       const metrics = { ...NO_METRICS, event: seen };
       return startWith(
         { metrics, ...(old ? { newestFeatureLevel: LOWEST_SERVED_LEVEL } : {}) },
         io,
         config,
-        ended,
-        event,
+        endedUnlessRemoved,
+        logged,
       );
     },
   };

@@ -201,11 +201,10 @@ const OF_ANY_HANDLER: readonly Behaviour[] = [
     suitsLoops: true,
   },
   {
-    does: 'outlasts close()',
+    does: 'takes long during close()',
     isDeployed: true,
     handler: once(({ sleep }) => sleep(9_000)),
     ...FINISHED,
-    calls: 'a1 a1',
     suitsLoops: true,
   },
   {

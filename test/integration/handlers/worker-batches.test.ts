@@ -189,6 +189,7 @@ describe.each(['handler', 'batchHandler'])('setProgress() in a %s', (kind) => {
         const options = {
           ...QUIET,
           consumeTimeoutMs: end === 'its time limit' ? 5_000 : 0,
+          releaseTimeoutMs: 5_000,
           retryBackoffBaseMs: 60_000,
           retryJitter: false,
         };

@@ -172,6 +172,7 @@ test('while the brokers stay away, an end is given up with its reservation, or a
     const options = {
       concurrency: 2,
       invisibleMs: 12_000,
+      releaseTimeoutMs: 5_000,
       onError: (error: unknown) => void errors.push((error as LedgerError).code),
     };
     const worker = await mails.work((job) => cluster.sleep(job.text() === '0' ? 2_000 : 600_000), options);

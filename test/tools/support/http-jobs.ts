@@ -78,8 +78,6 @@ export async function read({ status, body }: HttpAnswer) {
 type Handler = (job: TakenJob, closing: AbortSignal) => Promise<readonly [verb: string, body?: unknown]>;
 
 const RENEW_MS = 2_000;
-/** As a Node worker's. */
-const RELEASE_MS = 5_000;
 
 /** Works one job at a time, by the rules of the guide. */
 export class HttpWorker {
@@ -88,7 +86,6 @@ export class HttpWorker {
   readonly #handler: Handler;
   readonly #closing = new AbortController();
   readonly #ended: Promise<void>;
-  #releaseMs = Infinity;
 
   constructor(http: SocketlessHttp, queue: string, query: string, handler: Handler) {
     this.#http = http;
@@ -98,7 +95,6 @@ export class HttpWorker {
   }
 
   close(): Promise<void> {
-    this.#releaseMs = this.#http.clock.monotonicMs() + RELEASE_MS;
     this.#closing.abort();
     return this.#ended;
   }
@@ -124,7 +120,6 @@ export class HttpWorker {
         const takesNext = verb === 'finish' && !signal.aborted;
         return (await post(takesNext ? 'finish?take=1' : verb, body)).json?.jobs ?? [];
       }
-      if (clock.monotonicMs() >= this.#releaseMs) return post('return').then(() => []);
     } while ((await post('renew')).status === 204);
     return [];
   }
