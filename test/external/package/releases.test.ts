@@ -19,7 +19,7 @@ import { ROOT } from './ten-lines.ts';
 /** The last release, 0.8.0. */
 const RELEASE = 'level-14';
 /** Changes of types that are intended. The changelog lists them. */
-const CHANGED: readonly string[] = [];
+const CHANGED: readonly string[] = ['read AddOptions.replace', 'read CONSUMER_DEFAULTS', 'read POP_CONSUMER_DEFAULTS'];
 /** Examples that print measurements or dates. */
 const VARYING = /answering-sooner|from-bullmq|log-collection|peak-shaving|recurring|scaling-out|webhooks/;
 const EXAMPLES_AT_ONCE = 4;
