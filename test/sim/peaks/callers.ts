@@ -22,17 +22,18 @@ export class Callers {
   lanes = 0;
   /** Calls that are made at a steady rate, whatever their answers take. */
   perSecond = 0;
+  /** Each call is drawn from these. */
+  kinds: readonly Kind[];
   openCalls = 0;
   readonly made: Made[] = [];
   /** When calls succeeded. Each half of a double call counts by itself: its job is stored and worked in any case. */
-  readonly #successes: { readonly atMs: number; readonly part: number }[] = [];
-  readonly #kinds: readonly Kind[];
+  readonly #successes: { readonly atMs: number; readonly kind: Kind; readonly part: number }[] = [];
   readonly #stock: Stock;
   readonly #nowMs: () => number;
   #clients = 0;
 
   constructor(kinds: readonly Kind[], stock: Stock, nowMs: () => number) {
-    this.#kinds = kinds;
+    this.kinds = kinds;
     this.#stock = stock;
     this.#nowMs = nowMs;
   }
@@ -42,12 +43,12 @@ export class Callers {
     this.#clients++;
     const calls = callsOf(client, prng, this.#stock);
     const call = async (): Promise<void> => {
-      const made: Made = { kind: prng.pick(this.#kinds), beganMs: this.#nowMs(), endedMs: Infinity, error: null };
+      const made: Made = { kind: prng.pick(this.kinds), beganMs: this.#nowMs(), endedMs: Infinity, error: null };
       this.made.push(made);
       this.openCalls++;
       let rest = 1;
       const succeeded = (part: number): void => {
-        this.#successes.push({ atMs: this.#nowMs(), part });
+        this.#successes.push({ atMs: this.#nowMs(), kind: made.kind, part });
         rest -= part;
       };
       await calls[made.kind](() => succeeded(0.5)).then(
@@ -69,6 +70,12 @@ export class Callers {
       while (lanes < this.lanes / this.#clients) void runLane();
       for (due += (this.perSecond * TICK_MS) / 1_000 / this.#clients; due >= 1; due--) void call();
     }
+  }
+
+  /** The kinds of the calls that succeeded between two times: two entries for a whole call, and one for a half. */
+  kindsBetween(fromMs: number, toMs: number): Kind[] {
+    const done = this.#successes.filter(({ atMs }) => atMs >= fromMs && atMs < toMs);
+    return done.flatMap(({ kind, part }) => (part === 1 ? [kind, kind] : [kind]));
   }
 
   /** The calls that succeeded in a second, between two times. */

@@ -15,7 +15,7 @@ import { Accounts } from './accounts.ts';
 import { Callers } from './callers.ts';
 import { consumersOf, createQueues, LOOKUPS, SENDS, type Stock } from './calls.ts';
 import { drawPlan, type Plan } from './plan.ts';
-import type { PeakRecord } from './verdict.ts';
+import { FIRST_JUDGED_SLICE, LEAST_RATE, type PeakRecord } from './verdict.ts';
 
 const MIB = 1024 * 1024;
 /** Callers at a time, in the measurements of the capacity. */
@@ -88,8 +88,22 @@ class Peak {
     await this.#untilAllIsDone();
 
     const elections = this.#term - firstTerm;
-    const calls = { greedy: greedy.made, modest: modest.made };
-    return { plan: this.#plan, capacity, beganMs, endedMs, slices, elections, accounts, ...calls };
+    const calls = { greedy: [...greedy.made], modest: modest.made };
+    const capacityOfMix = await this.#capacityOfMix(capacity, beganMs + FIRST_JUDGED_SLICE * SLICE_MS, endedMs);
+    return { plan: this.#plan, capacity, capacityOfMix, beganMs, endedMs, slices, elections, accounts, ...calls };
+  }
+
+  /**
+   * An overloaded client does not refuse all kinds of calls alike. If the costly ones get through, fewer calls succeed
+   * although the broker does as much work. So a low rate is compared with the capacity for the mix that has succeeded.
+   */
+  async #capacityOfMix(capacity: number, fromMs: number, toMs: number): Promise<number> {
+    const greedy = this.#greedy;
+    const rate = greedy.rateBetween(fromMs, toMs);
+    if (rate >= LEAST_RATE * capacity || rate === 0 || this.#plan.kinds.length === 1) return capacity;
+
+    greedy.kinds = greedy.kindsBetween(fromMs, toMs);
+    return this.#measureCapacity();
   }
 
   get #nowMs(): number {

@@ -5,11 +5,11 @@ import type { Made } from './callers.ts';
 import type { Plan } from './plan.ts';
 
 /** The part of its capacity that the broker group must complete. */
-const LEAST_RATE = 0.8;
+export const LEAST_RATE = 0.8;
 /** The same for the results of calls. Their adds, which cost less, may displace them, but not entirely. */
 const LEAST_RATE_OF_RESULTS = 0.1;
 /** The rate is judged from this slice on: before, the deadlines of the first sends have not come. */
-const FIRST_JUDGED_SLICE = 4;
+export const FIRST_JUDGED_SLICE = 4;
 const RECOVERY_MS = 10_000;
 /**
  * No call of a client that is not greedy may fail, and nine in ten end within this time. Not all do: beside 16 greedy
@@ -23,6 +23,8 @@ export interface PeakRecord {
   readonly plan: Plan;
   /** Calls a second. */
   readonly capacity: number;
+  /** The same for the mix of calls that has succeeded during the peak, where that was measured. */
+  readonly capacityOfMix: number;
   readonly beganMs: number;
   readonly endedMs: number;
   /** Each 10 s of the peak: successful calls a second, unhandled messages at its start, and runs of handlers. */
@@ -47,7 +49,7 @@ function haveResultsStarved({ plan, capacity, beganMs, endedMs, greedy }: PeakRe
 }
 
 function faultsOf(record: PeakRecord): string[] {
-  const { plan, capacity, endedMs, slices, elections, greedy, modest, accounts } = record;
+  const { plan, capacity, capacityOfMix, endedMs, slices, elections, greedy, modest, accounts } = record;
   const faults = accounts.faults();
   const refuse = (what: string, calls: readonly Made[], allowed = 0): void => {
     if (calls.length > allowed) faults.push(`${calls.length} ${what}, such as ${describe(calls[0] as Made)}`);
@@ -55,8 +57,8 @@ function faultsOf(record: PeakRecord): string[] {
 
   const judged = slices.slice(FIRST_JUDGED_SLICE);
   const rate = judged.reduce((sum, slice) => sum + slice.rate, 0) / judged.length;
-  if (rate < LEAST_RATE * capacity)
-    faults.push(`${Math.round(rate)} calls a second succeeded, of ${Math.round(capacity)}`);
+  if (rate < LEAST_RATE * capacityOfMix)
+    faults.push(`${Math.round(rate)} calls a second succeeded, of ${Math.round(capacityOfMix)}`);
   if (slices.some(({ backlog, runs }) => runs < Math.min(backlog, capacity) / 2)) faults.push('the workers starved');
   if (haveResultsStarved(record)) faults.push('the waits for results starved');
   if (plan.incident === 'none' && elections > 0) faults.push(`${elections} elections`);
