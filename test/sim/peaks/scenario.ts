@@ -21,6 +21,8 @@ const MIB = 1024 * 1024;
 /** Callers at a time, in the measurements of the capacity. */
 const LANES = [16, 64, 256];
 const MEASURE_MS = 6_000;
+/** Many callers move in waves, so a measurement also lasts for this many calls of each. */
+const CALLS_PER_LANE = 4;
 const SLICE_MS = 10_000;
 const SLICES = 12;
 const MODEST_FROM_SLICE = 2;
@@ -161,8 +163,9 @@ class Peak {
     let best = 0;
     for (const lanes of LANES) {
       this.#greedy.lanes = lanes;
-      await this.#world.pass(1.5 * MEASURE_MS);
-      best = Math.max(best, this.#greedy.rateBetween(this.#nowMs - MEASURE_MS, this.#nowMs));
+      const measureMs = Math.max(MEASURE_MS, best === 0 ? 0 : Math.round((1_000 * CALLS_PER_LANE * lanes) / best));
+      await this.#world.pass(1.5 * measureMs);
+      best = Math.max(best, this.#greedy.rateBetween(this.#nowMs - measureMs, this.#nowMs));
     }
     this.#greedy.lanes = 0;
     await this.#untilAllIsDone();
