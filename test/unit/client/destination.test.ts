@@ -15,7 +15,7 @@ test('the relay that has just failed is not dialled again, even if the list of r
   let entries = ['ws://c', 'ws://a'];
   const reconnect = { baseMs: 10, factor: 1, capMs: 10, jitter: false };
   const owner = {
-    io: { clock, random: new SeededRandom(1), net: { dialFrames } },
+    io: { clock, random: new SeededRandom(), net: { dialFrames } },
     options: { reconnect, requestTimeoutMs: 3_000, keepAliveMs: 5_000 },
     events: { onLost() {} },
     entries: () => entries,
