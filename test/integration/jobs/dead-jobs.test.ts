@@ -222,6 +222,19 @@ test('of two letters whose key the index has lost, retryAll() runs the newer job
     expect(await mails.retryAll()).toMatchObject({ retried: 1, refused });
   }));
 
+test('the retry of a job with dedupUntil and a window takes its key again', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const { mails, recover } = await outage(cluster);
+    const options = { dedupKey: 'k', dedupUntil: 'finished', dedupWindowMs: 3_600_000 } as const;
+    const first = await mails.add('first', options);
+    await cluster.sleep(1_000);
+    expect(await mails.add('second', options)).not.toMatchObject({ duplicate: true });
+    await recover();
+
+    await mails.retry(first);
+    expect((await mails.get({ dedupKey: 'k' }))?.msgId).toBe(first.msgId);
+  }));
+
 test('a key with a window names its newest job, also after the retry of an older one', () =>
   simulate(1, ['a'], async (cluster) => {
     const { mails, recover, bodies } = await outage(cluster);
