@@ -1,6 +1,7 @@
 /** A handler keeps its message for as long as it runs, with default options: through close(), and through a rebalance. */
 import { expect, test } from 'vitest';
 import type { Handler, LedgerClient, ReceivedMessage } from '../../../src/index.ts';
+import { Op } from '../../../src/protocol/operations.ts';
 import { type Cluster, simulate } from './cluster.ts';
 
 const MINUTE_MS = 60_000;
@@ -239,13 +240,13 @@ test.each(KINDS)('without brokers, close() of a %s ends within two minutes of it
 );
 
 test.each(['closes', 'hands its queues over'])(
-  'a stream that %s keeps its running messages while its topic grows',
+  'a stream that %s keeps its running messages when the end of a seal gives it new epochs',
   (what) =>
     simulate(1, ['a'], async (cluster) => {
       const { handler, writes } = slowAtFirst(cluster, MINUTE_MS, ({ queueId }) => queueId);
       const client = cluster.client();
       await client.admin().createTopic('orders', { queues: 2 });
-      const options = { ...STREAM, handler };
+      const options = { ...STREAM, ordered: true, handler };
       for (const queueId of [0, 1]) await sendTo(client, queueId, `paid ${queueId}`);
       const first = client.consumer(options);
       await first.start();
@@ -254,6 +255,8 @@ test.each(['closes', 'hands its queues over'])(
       const closed = what === 'closes' ? first.close() : null;
       await client.consumer(options).start();
       await client.admin().updateTopic('orders', { queues: 4 });
+      const { body } = await client.jobs('orders').core.askLeader('a', Op.groupEndWait, { group: STREAM.group });
+      expect(body.topics).toEqual(['orders']);
       await closed;
       await cluster.sleep(2 * MINUTE_MS);
       expect(writes.sort()).toEqual(['paid 0', 'paid 1']);
