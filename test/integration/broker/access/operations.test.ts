@@ -55,6 +55,14 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
     ['Sub Topic:t', 'Sub Group:g'],
     ['Sub Topic:t', 'Get Group:g'],
   ],
+  jobHistory: [
+    ['Sub Topic:t', 'Sub Group:g'],
+    ['Sub Topic:t', 'Get Group:g'],
+  ],
+  jobEvents: [
+    ['Sub Topic:t', 'Sub Group:g'],
+    ['Sub Topic:t', 'Get Group:g'],
+  ],
   jobFailures: [
     ['Sub Topic:t', 'Sub Group:g'],
     ['Sub Topic:t', 'Get Group:g'],

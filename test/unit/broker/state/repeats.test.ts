@@ -123,6 +123,8 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
   [Op.jobRemove]: 'repeatable',
   [Op.jobQueueRegister]: 'repeatable',
   [Op.jobQueueList]: 'reads',
+  [Op.jobHistory]: 'reads',
+  [Op.jobEvents]: 'reads',
   [Op.jobFailures]: 'reads',
   [Op.jobQueueHealth]: 'reads',
   [Op.jobNote]: 'reads',

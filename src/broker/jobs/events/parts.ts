@@ -1,0 +1,29 @@
+import type { EventRow } from '../../../protocol/operations/job-events.ts';
+import type { BrokerContext } from '../../context.ts';
+import { placeOf } from '../../pop/state/pop-queue.ts';
+import type { MessageIdIndex } from '../../ports.ts';
+import type { Reader } from '../../pull/reader.ts';
+import type { StoredEntries } from '../../search/stored-entries.ts';
+import type { QueueState, TopicState } from '../../topics/state/topics.ts';
+import { JournalReader } from './journal-reader.ts';
+
+/** Of the errors, stacks, lines and results in one answer. */
+export const MAX_TEXT_BYTES = 1024 * 1024;
+
+export interface EventParts {
+  readonly context: BrokerContext;
+  readonly reader: Reader;
+  readonly entries: StoredEntries;
+  readonly ids: MessageIdIndex;
+}
+
+export const sizeOf = ({ text, stack, json }: EventRow): number => (text ?? stack ?? json ?? '').length;
+
+export function journalOf({ ids, context }: EventParts, group: string, topic: TopicState): JournalReader {
+  return new JournalReader(ids, context.state.journal.ownerOf(group, topic.id));
+}
+
+export function isRemovedAt({ context }: EventParts, group: string, queue: QueueState, offset: number): boolean {
+  const { removed, skipped } = context.state.pop;
+  return [removed, skipped.maybeRemoved].some((table) => table.has(placeOf(group, queue), offset));
+}
