@@ -7,7 +7,7 @@ import { sightingsFor } from '../job-state.ts';
 import type { Sighting, Trace } from '../trace.ts';
 import { type Fact, inOrder } from './journal-reader.ts';
 import { type EventParts, isRemovedAt, journalOf, MAX_TEXT_BYTES, sizeOf } from './parts.ts';
-import { takenHash } from './taken-ids.ts';
+import { takenHash } from './state/taken-ids.ts';
 import { EventTexts } from './texts.ts';
 
 const ENDS: ReadonlySet<string> = new Set(['finished', 'deadLetter', 'skipped', 'removed']);

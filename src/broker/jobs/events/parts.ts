@@ -20,7 +20,7 @@ export interface EventParts {
 export const sizeOf = ({ text, stack, json }: EventRow): number => (text ?? stack ?? json ?? '').length;
 
 export function journalOf({ ids, context }: EventParts, group: string, topic: TopicState): JournalReader {
-  return new JournalReader(ids, context.state.journal.ownerOf(group, topic.id));
+  return new JournalReader(ids, context.state.journal.ownerOf(group, topic.id), context.state);
 }
 
 export function isRemovedAt({ context }: EventParts, group: string, queue: QueueState, offset: number): boolean {
