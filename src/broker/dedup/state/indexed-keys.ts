@@ -68,7 +68,7 @@ function isRetryWithFreeKey(state: Sources, { body, topicId, logTimeMs }: Applie
 }
 
 /**
- * The hashes to index for a batch. A copy that retention has made counts only if its job has the key now.
+ * The hashes to index for a batch. A copy that retention has made names the newest job only if its job has the key now.
  * @param guard which has admitted the batch; null for such a copy
  */
 export function dedupHashesOf(state: Sources, entry: AppliedEntry, guard: BatchGuard | null): number[] {
@@ -87,6 +87,8 @@ export function dedupHashesOf(state: Sources, entry: AppliedEntry, guard: BatchG
       holderOf(state, topicId, { key: scoped.key, group }, logTimeMs)?.msgId === msgIdOf(body, i);
     const hasKey = isNew || isHolderIn(scoped.group) || isHolderIn(dedupJobOf(body, i) ?? scoped.group);
     if (hasKey || (guard !== null && isRetryWithFreeKey(state, entry, scoped.key))) hashes.push(scopedKeyHash(scoped));
+    // The list of finished jobs must find the job by its key nevertheless, so the key is indexed like a business key.
+    else hashes.push(shortCrc32(scoped.key, 0, scoped.key.length));
   }
   return hashes;
 }
