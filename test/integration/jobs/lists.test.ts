@@ -149,10 +149,8 @@ describe.each([[['a']], [['a', 'b']]])('with the broker groups %j', (brokerNames
         numbered(3).map((body) => ({ body, delayMs: 60_000, dedupKey: body, dedupUntil: 'finished' })),
       );
       const msgId = added[1]?.msgId as string;
-      expect((await Promise.all([hooks.runNow({ dedupKey: 'job 1' }), hooks.runNow(msgId)])).sort()).toEqual([
-        false,
-        true,
-      ]);
+      // The slower call may find the job in its queue, and make it urgent.
+      expect(await Promise.all([hooks.runNow({ dedupKey: 'job 1' }), hooks.runNow(msgId)])).toContain(true);
       expect(await hooks.add('again', { dedupKey: 'job 1', dedupUntil: 'finished' })).toMatchObject({
         duplicate: true,
       });

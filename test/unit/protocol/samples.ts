@@ -306,6 +306,7 @@ export const REQUESTS: { readonly [O in keyof Requests]: Requests[O] } = {
   },
   [Op.jobCount]: { topic: 't', group: 'g' },
   [Op.jobRun]: { id: 'AB'.repeat(16), topic: 't', group: 'g' },
+  [Op.jobUrgentCheck]: { topic: 't', group: 'g', count: 2 },
   [Op.jobRetriesRun]: { topic: 't', group: 'g', upTo: 9 },
   [Op.jobRemoveAll]: {
     topic: 't',
@@ -581,6 +582,7 @@ export const RESPONSES: { readonly [O in Exclude<keyof Responses, SendOp>]: Resp
   },
   [Op.jobCount]: { waiting: 1, inProgress: 2, retrying: 3, delayed: 4, deadLetter: 5, isComplete: true },
   [Op.jobRun]: { isStarted: true },
+  [Op.jobUrgentCheck]: {},
   [Op.jobRetriesRun]: { upTo: 9, started: 2, hasMore: false },
   [Op.jobRemoveAll]: { removed: 5, running: 0, next: [2] },
   [Op.jobRemoveListed]: { removed: 5, next: [0, 9, 0, 8, 2, 7] },

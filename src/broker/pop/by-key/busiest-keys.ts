@@ -99,7 +99,7 @@ const busiest = (rows: Row[]): Row[] => rows.sort((a, b) => b.size - a.size).sli
 function rowOf(queue: QueueState, index: KeyIndex, key: Key): Row {
   const { size, counts, isKeyless, first: offset } = key;
   const inProgress = key.inProgress + counts.finishing;
-  const retrying = counts.retrying + counts.due;
+  const retrying = counts.retrying + counts.due - key.urgentCount;
   const heldBy = size > inProgress + counts.retrying + counts.postponed ? index.holdOf(key) : null;
   const listed = {
     isKeyless,

@@ -12,6 +12,8 @@ export interface InProgress {
 interface OfGroup {
   readonly held: Set<Checkpoint>;
   retries: number;
+  /** Those of `retries` that are urgent jobs. */
+  urgent: number;
 }
 
 /**
@@ -26,11 +28,12 @@ export class CheckpointIndex {
     const ofTopic = this.#byTopic.get(topicId) ?? new Map<string, OfGroup>();
     let ofGroup = ofTopic.get(group);
     if (ofGroup === undefined) {
-      ofGroup = { held: new Set(), retries: 0 };
+      ofGroup = { held: new Set(), retries: 0, urgent: 0 };
       this.#byTopic.set(topicId, ofTopic.set(group, ofGroup));
     }
     if (checkpoint.isHeld) ofGroup.held.add(checkpoint);
     else ofGroup.retries++;
+    if (checkpoint.isUrgent) ofGroup.urgent++;
   }
 
   remove({ group, topicId }: PopQueue, checkpoint: Checkpoint): void {
@@ -39,12 +42,17 @@ export class CheckpointIndex {
     assert(ofTopic !== undefined && ofGroup !== undefined, 'each checkpoint is in the index');
     if (checkpoint.isHeld) ofGroup.held.delete(checkpoint);
     else ofGroup.retries--;
+    if (checkpoint.isUrgent) ofGroup.urgent--;
     if (ofGroup.held.size + ofGroup.retries === 0) ofTopic.delete(group);
   }
 
   /** Checkpoints of messages that have failed or were returned. */
   retries(group: string, topicId: number): number {
     return this.#byTopic.get(topicId)?.get(group)?.retries ?? 0;
+  }
+
+  urgent(group: string, topicId: number): number {
+    return this.#byTopic.get(topicId)?.get(group)?.urgent ?? 0;
   }
 
   /**

@@ -30,6 +30,8 @@ export interface ClientBulks extends BulkLoad {
 export interface OrderedTarget extends BulkTarget {
   /** The application chooses the queues, by any field. */
   readonly hasSelector: boolean;
+  /** The call sends nothing before this resolves, and later calls with its keys wait, too. */
+  readonly ready?: Promise<null>;
 }
 
 /**
@@ -133,8 +135,9 @@ export class CallOrder {
   }
 
   #earlier(target: OrderedTarget, items: readonly (Keyed | LedgerError)[]): ReadonlySet<Sending> {
-    if (this.#lastSendings.size === 0) return new Set();
-    return new Set(this.#keysOf(target, items).flatMap((key) => this.#lastSendings.get(key) ?? []));
+    const keys = this.#lastSendings.size === 0 ? [] : this.#keysOf(target, items);
+    const earlier = new Set(keys.flatMap((key) => this.#lastSendings.get(key) ?? []));
+    return target.ready === undefined ? earlier : earlier.add(target.ready);
   }
 
   async #hold(keys: readonly string[], sending: Sending): Promise<void> {

@@ -71,6 +71,7 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
     ['Sub', 'Get'].map((own) => [`${action} Topic:t`, `${own} Group:g`]),
   ),
   jobRun: [['Pub Topic:t', 'Sub Group:g']],
+  jobUrgentCheck: [['Pub Topic:t', 'Sub Group:g']],
   jobRetriesRun: [['Pub Topic:t', 'Sub Group:g']],
   jobRemoveAll: [['Pub Topic:t', 'Sub Group:g']],
   jobRemoveListed: [['Pub Topic:t', 'Sub Group:g']],

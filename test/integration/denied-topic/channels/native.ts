@@ -158,6 +158,7 @@ const CHANGES = {
 
   jobRemove: changes((t) => ({ ...job(t), force: true })),
   jobRun: changes(job),
+  jobUrgentCheck: changes((t) => ({ ...both(t), count: 1 })),
   jobRetriesRun: changes((t) => ({ ...both(t), upTo: Number.MAX_SAFE_INTEGER })),
   jobRemoveAll: changes((t) => ({ ...both(t), ...NO_FILTER, state: undefined })),
   jobRemoveListed: changes((t) => ({ ...both(t), state: 'waiting', only: [[0, 1, t.queueId, t.offset]], after: [] })),

@@ -132,6 +132,7 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
   [Op.jobQueueMark]: 'repeatable',
   [Op.jobList]: 'reads',
   [Op.jobCount]: 'reads',
+  [Op.jobUrgentCheck]: 'reads',
   [Op.jobRetriesRun]: 'repeatable',
   [Op.jobRemoveAll]: 'repeatable',
   [Op.jobRemoveListed]: 'repeatable',

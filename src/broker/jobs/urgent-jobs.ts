@@ -1,0 +1,104 @@
+/**
+ * # A job that goes next
+ *
+ * `popHasten` moves the group's cursor past the job, and gives the job a checkpoint that has been visible since time 0.
+ * Checkpoints are sorted by time, so every search meets it first, and nothing else is stored.
+ *
+ * For example, the cursor is at 100, and job 500 becomes urgent. The cursor moves to 501. The jobs 100 to 499 now wait
+ * as after a `popLook` (../pop/by-key/keyed-pops.ts), and job 500 looks like one that a worker has returned unseen. The
+ * next pop delivers it as a first attempt, and later pops pick the waiting jobs, oldest first.
+ *
+ * Pauses and limits apply as to any delivery. In a fair group, the job's key goes before all other keys. In order by
+ * key, so do the earlier jobs of that key. Urgency ends with the delivery.
+ */
+import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
+import type { RequestKey } from '../../protocol/request-key.ts';
+import type { BrokerContext } from '../context.ts';
+import { isUnbounded } from '../controls/state/group-controls.ts';
+import { StateLimits } from '../limits.ts';
+import type { PopService } from '../pop/service.ts';
+import { placeOf } from '../pop/state/pop-queue.ts';
+import type { PendingCommands } from '../proposals/pending-commands.ts';
+import { refusalError } from '../refusals/causes.ts';
+import { LevelOf } from '../settings/state/feature-level.ts';
+import type { QueueState, TopicState } from '../topics/state/topics.ts';
+import type { Readership } from './readership.ts';
+
+interface Parts {
+  readonly context: BrokerContext;
+  readonly commands: PendingCommands;
+  readonly pops: PopService;
+  readonly readership: Readership;
+}
+
+export class UrgentJobs {
+  readonly #parts: Parts;
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+  }
+
+  /** For jobs that are not stored yet. Their queues are unknown, so each must allow them. @throws as hasten() */
+  checkNew(group: string, topic: TopicState, count: number): void {
+    const { pop } = this.#parts.context.state;
+    for (const queue of topic.queues) {
+      const refusal = this.refusalOf(group, queue, queue.nextOffset);
+      if (refusal !== null) throw refusal;
+    }
+
+    const hasRoom = topic.queues.every((queue) => pop.mayLookAt(group, queue, queue.nextOffset + count - 1));
+    if (!hasRoom || pop.urgentCount(group, topic.id) + count > StateLimits.maxUrgentJobs) throw tooMany(topic);
+  }
+
+  /** @returns why the job at this place must not overtake others; null if it may */
+  refusalOf(group: string, { topic, queueId }: QueueState, offset: number): LedgerError | null {
+    const { context, pops, readership } = this.#parts;
+    const { controls, featureLevel, seals } = context.state;
+    if (featureLevel < LevelOf.urgentJobs)
+      return refusal('FEATURE_LEVEL', topic, 'the cluster is not upgraded: run `ledgermq cluster upgrade`');
+    if (readership.isStream(group)) return readership.noWorkers(group, topic);
+    if (pops.orders.isByQueue(group, topic))
+      return refusal('GROUP_MODE_CONFLICT', topic, `${group} runs its jobs first in, first out: use ordered: 'key'`);
+
+    // The key may have older jobs in another queue, and a job with a checkpoint does not stop at a seal.
+    const perKey = controls.keyLimit(group, topic);
+    const followsKeys = pops.orders.has(group, topic) || (perKey !== undefined && !isUnbounded(perKey));
+    const isSealed = seals
+      .of(topic.id)
+      .some(({ waiting, ends }) => waiting.has(group) && offset >= (ends[queueId] ?? 0));
+    if (!followsKeys || !isSealed) return null;
+    return refusal('GROUP_MODE_CONFLICT', topic, 'its keys have moved: try again when the older jobs have ended');
+  }
+
+  /**
+   * Call it if refusalOf() has no objection.
+   * @returns false if the job no longer waits
+   * @throws LedgerError TOO_MANY, and any error of a command
+   */
+  async hasten(group: string, queue: QueueState, offset: number, key: RequestKey | null, actor = ''): Promise<boolean> {
+    const { commands, context, pops } = this.#parts;
+    const { topic } = queue;
+    const command = { type: 'popHasten', ...placeOf(group, queue), offset } as const;
+    const asked = { key, envelope: { actor, ids: [] } };
+
+    for (;;) {
+      const { error, index } = await new Promise<{ error: ErrorCode | null; index: number }>((resolve) =>
+        commands.propose(command, (error, _results, index) => resolve({ error, index }), [], asked),
+      );
+      // With an index, the code comes from apply, which has moved the cursor.
+      if (error === 'NOT_READY' && index > 0 && context.leadership.ready) continue;
+
+      pops.receipts.hastened(topic.name, group);
+      if (error === null || error === 'MESSAGE_NOT_FOUND') return error === null;
+      throw error === 'TOO_MANY' ? tooMany(topic) : refusalError(context, error, { topic: topic.name, group });
+    }
+  }
+}
+
+const refusal = (code: ErrorCode, { name }: TopicState, cause: string): LedgerError =>
+  new LedgerError(code, `a job cannot go next in ${name}, because ${cause}`);
+
+function tooMany(topic: TopicState): LedgerError {
+  const limits = `at most ${StateLimits.maxUrgentJobs} urgent jobs can wait, behind at most about two million others`;
+  return refusal('TOO_MANY', topic, `${limits}: let the workers catch up`);
+}
