@@ -4,10 +4,14 @@ import { checkKey } from '../../protocol/properties.ts';
 import { keyHash } from '../../protocol/record-batch-encoder.ts';
 import type { Viewer } from '../access/access.ts';
 import type { BrokerContext } from '../context.ts';
+import { scopedKeyHash } from '../dedup/state/indexed-keys.ts';
 import type { MessageIdIndex } from '../ports.ts';
 
 /** A page ends after this time. */
 const MAX_PAGE_MS = 500;
+
+type Times = Pick<KeyTopicsRequest, 'fromTimeMs' | 'toTimeMs'>;
+const ALL_TIMES: Times = { fromTimeMs: 0, toTimeMs: Number.MAX_SAFE_INTEGER };
 
 /**
  * Finds the topics that may have a key, among those that the viewer may read. The index mixes the topic into each hash,
@@ -22,7 +26,7 @@ export async function topicsWithKey(
   request: KeyTopicsRequest,
 ): Promise<ResponseBody<'keyTopics'>> {
   const { access, clock, scheduler, state } = context;
-  const has = request.isDedupKey ? dedupKeyTest(context, request) : keyTest(ids, request);
+  const has = request.isDedupKey ? dedupKeyTest(context, ids, request) : keyTest(ids, request);
   const endMs = clock.monotonicMs() + MAX_PAGE_MS;
   const topics: string[] = [];
   for (const { id, name } of state.topics.public()) {
@@ -39,20 +43,24 @@ type Test = (topicId: number) => boolean | Promise<boolean>;
 function keyTest(ids: MessageIdIndex, { key, fromTimeMs, toTimeMs }: KeyTopicsRequest): Test {
   checkKey(key);
   const hash = keyHash(key);
+  return (topicId) => isIndexed(ids, topicId, hash, { fromTimeMs, toTimeMs });
+}
+
+/** The tables have the keys that are taken, and the index also has those of jobs that have ended. */
+function dedupKeyTest({ state, replica }: BrokerContext, ids: MessageIdIndex, request: KeyTopicsRequest): Test {
+  const key = Buffer.from(request.key);
+  const nowMs = replica.logTimeMs();
   return async (topicId) => {
-    const hits = await ids.findKey(topicId, hash, {
-      fromTimeMs,
-      toTimeMs,
-      beforePosition: Number.MAX_SAFE_INTEGER,
-      max: 1,
-    });
-    return hits.positions.length > 0 || hits.restBefore !== null;
+    if ((state.jobKeys.find(topicId, key, null, nowMs) ?? state.dedupKeys.find(topicId, key, nowMs)) !== null)
+      return true;
+
+    for (const group of [...state.jobKeys.groupsOf(topicId), null])
+      if (await isIndexed(ids, topicId, scopedKeyHash({ key, group }), ALL_TIMES)) return true;
+    return false;
   };
 }
 
-function dedupKeyTest({ state, replica }: BrokerContext, request: KeyTopicsRequest): Test {
-  const key = Buffer.from(request.key);
-  const nowMs = replica.logTimeMs();
-  return (topicId) =>
-    (state.jobKeys.find(topicId, key, null, nowMs) ?? state.dedupKeys.find(topicId, key, nowMs)) !== null;
+async function isIndexed(ids: MessageIdIndex, topicId: number, hash: number, times: Times): Promise<boolean> {
+  const hits = await ids.findKey(topicId, hash, { ...times, beforePosition: Number.MAX_SAFE_INTEGER, max: 1 });
+  return hits.positions.length > 0 || hits.restBefore !== null;
 }

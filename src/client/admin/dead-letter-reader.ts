@@ -55,9 +55,18 @@ export class DeadLetterReader {
     this.#topic = topic;
   }
 
-  /** The letters of all broker groups, oldest first. */
-  async *all(): AsyncGenerator<DeadLetter> {
-    const groups = (await this.allRanges()).map(({ brokerName, offset, end }) => this.#pages(brokerName, offset, end));
+  /**
+   * The letters of all broker groups, oldest first.
+   * @param from where to begin in some of the broker groups
+   */
+  async *all(from: readonly DeadLetterPlace[] = []): AsyncGenerator<DeadLetter> {
+    const rangesOf = (name: string) =>
+      this.ranges(
+        [name],
+        from.find(({ brokerName }) => brokerName === name),
+      );
+    const ranges = await Promise.all((await this.#port.brokerNames(this.#topic)).map(rangesOf));
+    const groups = ranges.flat().map(({ brokerName, offset, end }) => this.#pages(brokerName, offset, end));
     for await (const letters of oldestFirst(groups)) yield* letters;
   }
 

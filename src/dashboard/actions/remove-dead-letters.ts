@@ -2,24 +2,21 @@ import { removalOf } from '../../client/admin/dead-letters.ts';
 import { errorCodeOf, LedgerError } from '../../protocol/errors.ts';
 import { MAX_SENT_BACK } from '../../protocol/operations/retries.ts';
 import { Op } from '../../protocol/operations.ts';
-import type { Actions, RemovalResult } from '../api/actions.ts';
-import { ANSWER_MS, actionPort } from '../cluster.ts';
+import type { Actions, DeadLetterChoice, RemovalResult } from '../api/actions.ts';
+import { actionPort } from '../cluster.ts';
 import { badRequest, failedGroups } from '../refusal.ts';
-import { findDeadLetters } from '../search/find-dead-letters.ts';
+import { visitOldestLetters } from '../search/find-dead-letters.ts';
 import type { Sources } from '../sources.ts';
-import { checkCounted } from './whole-count.ts';
-
-/** One step of a search whose progress the page shows. */
-const STEP = { pageSize: 256, enough: 768, searchTimeoutMs: 1_000, timeoutMs: ANSWER_MS } as const;
 
 export async function previewRemoveDead(
   sources: Sources,
-  { group, filter, cursor }: Actions['previewRemoveDead']['request'],
+  search: Actions['previewRemoveDead']['request'],
 ): Promise<Actions['previewRemoveDead']['answer']> {
-  const found = await findDeadLetters(sources, group, filter, { ...STEP, cursor: cursor ?? null });
-  checkCounted(found.failed);
-  const letters = found.letters.map(({ brokerName, offset, replays }) => ({ brokerName, offset, replays }));
-  return { letters, next: found.next };
+  const letters: DeadLetterChoice[] = [];
+  const next = await visitOldestLetters(sources, search, ({ brokerName, offset, replays }) =>
+    letters.push({ brokerName, offset, replays }),
+  );
+  return { letters, next };
 }
 
 export async function removeDead(

@@ -2,18 +2,16 @@ import { jsonLine } from '../../base/printable.ts';
 import type { DeadLetter } from '../../client/admin/dead-letter.ts';
 import type { DeadLetterFilter } from '../api/actions.ts';
 import type { DeadLetterPage, DeadLetterRow, DeadLettersPage, ExportedDeadLetter } from '../api/dead-letters.ts';
-import { ANSWER_MS } from '../cluster.ts';
 import { throwDenial } from '../refusal.ts';
-import { PAGE_ROWS, type Query } from '../rows.ts';
+import type { Query } from '../rows.ts';
 import { bodyStartOf, contentOf, labelsOf, textOf } from '../search/content.ts';
-import { findDeadLetters, isListed } from '../search/find-dead-letters.ts';
+import { letterTest, newestLetters } from '../search/find-dead-letters.ts';
 import { ReadableTopics } from '../search/readable-topics.ts';
 import { answerOf, type Sources } from '../sources.ts';
+import { narrowingOf } from '../texts/narrowing.ts';
 
 const MAX_GROUPS = 500;
 const MAX_REASON = 500;
-/** A page shows what was found in this time, and a link that goes on. */
-const SEARCH_MS = 1_500;
 /** For a viewer who may not read the topic of a dead letter. */
 const HIDDEN = { tag: null, keys: [], dedupKey: null, orderingKey: null, reason: null } as const;
 
@@ -35,12 +33,9 @@ export async function deadLettersPage(sources: Sources, query: Query): Promise<D
       filter,
       rows: [],
       total: 0,
-      searched: 0,
       next: null,
     };
-  const cursor = query.text('cursor');
-  const bounds = { cursor, pageSize: PAGE_ROWS, enough: PAGE_ROWS, searchTimeoutMs: SEARCH_MS, timeoutMs: ANSWER_MS };
-  const found = await findDeadLetters(sources, group, filter, bounds);
+  const found = await newestLetters(sources, { group, filter, cursor: query.text('cursor') });
   if (found.letters.length === 0) throwDenial(found.failed);
 
   const readable = new ReadableTopics(sources);
@@ -56,7 +51,6 @@ export async function deadLettersPage(sources: Sources, query: Query): Promise<D
     filter,
     rows,
     total: found.total,
-    searched: found.searched,
     next: found.next,
   };
 }
@@ -73,9 +67,7 @@ export async function deadLetterPage(sources: Sources, query: Query): Promise<De
 function filterIn(query: Query): DeadLetterFilter {
   const topic = query.text('topic');
   return {
-    text: query.text('filter') ?? '',
-    errorKind: query.text('errorKind') ?? '',
-    worker: query.text('worker') ?? '',
+    ...narrowingOf((name) => query.text(name)),
     notReplayed: query.text('notReplayed') === 'true',
     ...(topic !== null && { topic }),
   };
@@ -84,9 +76,9 @@ function filterIn(query: Query): DeadLetterFilter {
 /** The dead letters of a list as JSON lines. */
 export async function* exportedDeadLetters(sources: Sources, query: Query): AsyncGenerator<string> {
   const readable = new ReadableTopics(sources);
-  const filter = filterIn(query);
+  const isListed = letterTest(filterIn(query), readable);
   for await (const letter of sources.cluster.admin.deadLetters(query.needed('group'))) {
-    if (!(await isListed(letter, filter, readable))) continue;
+    if (!(await isListed(letter))) continue;
     const line = (await readable.has(letter.origin.topic))
       ? exported(letter)
       : { ...factsOf(letter), ...HIDDEN, properties: {} };

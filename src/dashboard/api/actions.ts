@@ -24,18 +24,6 @@ export interface DeadLetterAddress {
   readonly offset: number;
 }
 
-export interface DeadLetterFilter {
-  /** Part of the last error, the topic, a key of any sort, the tag, the member or the message id, in any letter case. */
-  readonly text?: string;
-  /** As in JobNarrowing. */
-  readonly errorKind?: string;
-  /** The complete name of the member whose handler failed. */
-  readonly worker?: string;
-  readonly notReplayed?: boolean;
-  /** Their original topic. */
-  readonly topic?: string;
-}
-
 /** A job must match all of them. */
 export interface JobNarrowing {
   /** One of its keys, or its deduplication key. */
@@ -47,6 +35,12 @@ export interface JobNarrowing {
   /** `value` of an entry among the most frequent errors. */
   readonly errorKind?: string;
   readonly worker?: string;
+}
+
+export interface DeadLetterFilter extends JobNarrowing {
+  readonly notReplayed?: boolean;
+  /** Their original topic. */
+  readonly topic?: string;
 }
 
 export type JobPlace = Omit<MessagePlace, 'topic'>;
@@ -153,10 +147,8 @@ export interface ReplayPreview {
   readonly count: number;
   /** How many of them were replayed before. */
   readonly again: number;
-  /** The dead letters that were counted, for `replay`. */
+  /** The dead letters that were counted, for `replay`. With a filter, the oldest come first. */
   readonly letters: readonly DeadLetterChoice[];
-  /** With a filter: whether there may be further, older ones. */
-  readonly hasMore?: boolean;
   /** The topics that get the messages, and every consumer group that reads them. `groups` null = not known yet. */
   readonly topics: readonly {
     readonly topic: string;
@@ -214,19 +206,19 @@ export interface Actions {
   };
   /** Refused with CHANGED unless this is the group's next message in its queue. */
   readonly skipMessage: { readonly request: MessagePlace & { readonly group: string }; readonly answer: ResetResult };
-  readonly previewReplay: {
-    readonly request: {
+  readonly previewReplay: SearchStep<
+    {
       readonly group: string;
-      /** Either these, or the newest ones that match `filter`, at most 1,000. */
+      /** Either these, at most 1,000, or all that match `filter`. */
       readonly letters?: readonly DeadLetterChoice[];
       readonly filter?: DeadLetterFilter;
       /** As in `changes` of the replay: the topic to which the dead letters go instead of their own. */
       readonly topic?: string;
       /** As in the replay. A retry refuses a letter whose ordering key has moved to another broker group. */
       readonly retry?: boolean;
-    };
-    readonly answer: ReplayPreview;
-  };
+    },
+    ReplayPreview
+  >;
   /**
    * At most 1,000 dead letters. They are sent oldest first in each broker group. `changes` need a single dead letter.
    */

@@ -35,9 +35,7 @@ export interface DeadLettersPage extends PageBase {
   readonly rows: readonly DeadLetterRow[];
   /** Number of dead letters of the group, also those that do not match the filter. */
   readonly total: number;
-  /** Number of dead letters that were compared with the filter for this page. */
-  readonly searched: number;
-  /** Pass it as `cursor` to get the next, older page; null = there is none. */
+  /** As in JobsPage. */
   readonly next: string | null;
 }
 

@@ -27,6 +27,8 @@ export interface MessageRow extends MessagePlace {
   /** null: the body is damaged, or the viewer may not read the topic. */
   readonly bodyStart: BodyStart | null;
   readonly msgId: string;
+  /** For a dead letter: the place of its job, which pages show. Retention may have deleted the message there. */
+  readonly origin?: MessagePlace;
   readonly storedMs: number;
   readonly tag: string | null;
   readonly keys: readonly string[];
@@ -61,7 +63,7 @@ export interface SearchedGroup {
 export interface MessagesPage extends PageBase {
   readonly rows: readonly MessageRow[];
   readonly searched: readonly SearchedGroup[];
-  /** No index has the key, and there was no time to compare it with the `dedupKey` of every dead letter. */
+  /** There was no time to compare the key with the `dedupKey` of every dead letter. */
   readonly hasUnsearchedLetters?: boolean;
   /** Pass it as `cursor` to get the next page; null = there is none. */
   readonly next: string | null;

@@ -193,7 +193,6 @@ button.fold[aria-expanded="true"]::before { rotate: 90deg; }
 .queues .cards td.number { flex-direction: column; gap: 0; }
 .queues .cards .label { font-size: 12px; line-height: 16px; }
 .strip.calm { border-left-color: var(--control); }
-.narrowing > input[aria-label^="Filter"] { flex: 1 1 220px; max-width: 480px; }
 .states li { overflow-wrap: anywhere; }
 @media (max-width: 700px) {
   .tabs { flex-wrap: wrap; }

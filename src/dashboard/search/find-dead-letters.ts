@@ -1,72 +1,86 @@
-import { hasParts } from '../../base/text-parts.ts';
+/**
+ * Finds the dead letters that match a filter. A page shows the newest first, and an action takes the oldest first, so
+ * that a replay keeps their order. No index exists, so both read all letters, in steps of limited time.
+ */
 import type { DeadLetter, DeadLetterPlace } from '../../client/admin/dead-letter.ts';
-import type { FailedGroup } from '../../client/admin/every-group.ts';
+import { DeadLetterReader } from '../../client/admin/dead-letter-reader.ts';
+import type { NewestDeadLetters } from '../../client/admin/dead-letters.ts';
+import { matchesLetter } from '../../client/admin/letter-filter.ts';
+import { MAX_LISTED_JOBS } from '../../protocol/operations/job-lists.ts';
 import type { DeadLetterFilter } from '../api/actions.ts';
+import { ANSWER_MS } from '../cluster.ts';
 import { badRequest } from '../refusal.ts';
+import { PAGE_ROWS } from '../rows.ts';
 import type { Sources } from '../sources.ts';
-import { isOfKind, typedParts } from './error-kinds.ts';
+import { narrowingOf } from '../texts/narrowing.ts';
+import { matchesAttempt } from './error-kinds.ts';
 import { ReadableTopics } from './readable-topics.ts';
 
 const PLACE = /^([^:]+):([1-8]?\d{1,15})$/;
+/** A step returns what it has found in this time, and a cursor that goes on. */
+const STEP_MS = 1_500;
+const STEP_LETTERS = 5_000;
 
-export interface FoundDeadLetters {
-  /** Newest first. */
-  readonly letters: readonly DeadLetter[];
-  /** Number of dead letters, also those that do not match. */
-  readonly total: number;
-  /** Number of dead letters that were compared with the filter. */
-  readonly searched: number;
-  /** Where to go on; null: all were searched. */
-  readonly next: string | null;
-  readonly failed: readonly FailedGroup[];
+interface LetterSearch {
+  readonly group: string;
+  readonly filter: DeadLetterFilter;
+  /** `next` of the previous step. */
+  readonly cursor?: string | null | undefined;
 }
 
-/** The search for messages also asks for a complete deduplication key. */
-type Wanted = DeadLetterFilter & { readonly dedupKey?: string };
-
-interface Bounds {
-  /** `next` of an earlier search. */
-  readonly cursor: string | null;
-  /** Dead letters are read in pages of this size. */
-  readonly pageSize: number;
-  /** The search ends with the page in which this number is reached. */
-  readonly enough: number;
-  /** The search ends with the first page after this time. */
-  readonly searchTimeoutMs: number;
-  /** How long to wait for a broker group without a leader. */
-  readonly timeoutMs: number;
-}
-
-/** Finds the newest dead letters that match. Without an index, all must be read. */
-export async function findDeadLetters(
+/** One page of the list. It ends with the read that has filled it. */
+export async function newestLetters(
   sources: Sources,
-  group: string,
-  filter: Wanted,
-  bounds: Bounds,
-): Promise<FoundDeadLetters> {
-  const { cursor, pageSize: limit, enough, searchTimeoutMs, timeoutMs } = bounds;
+  { group, filter, cursor }: LetterSearch,
+): Promise<Omit<NewestDeadLetters, 'next'> & { readonly next: string | null }> {
   const { admin, clock } = sources.cluster;
   const dead = admin.deadLetters(group);
-  const readable = new ReadableTopics(sources);
-  const until = clock.monotonicMs() + searchTimeoutMs;
+  const isListed = letterTest(filter, new ReadableTopics(sources));
+  const untilMs = clock.monotonicMs() + STEP_MS;
+
   const letters: DeadLetter[] = [];
-  let searched = 0;
-  for (let from = placesIn(cursor); ;) {
-    const page = await dead.newest({ before: from, limit, timeoutMs });
-    searched += page.letters.length;
-    for (const letter of page.letters) if (await isListed(letter, filter, readable)) letters.push(letter);
-    const { total, next, failed } = page;
-    if (next === null || letters.length >= enough || clock.monotonicMs() >= until)
-      return { letters, total, searched, next: next && cursorOf(next), failed };
-    from = next;
+  for (let before = placesIn(cursor), isSparse = false; ;) {
+    const limit = isSparse ? MAX_LISTED_JOBS : PAGE_ROWS;
+    const { next, ...page } = await dead.newest({ before, limit, timeoutMs: ANSWER_MS });
+    const known = letters.length;
+    for (const letter of page.letters) if (await isListed(letter)) letters.push(letter);
+    if (next === null || letters.length >= PAGE_ROWS || clock.monotonicMs() >= untilMs)
+      return { ...page, letters, next: next && cursorOf(next) };
+    isSparse = letters.length === known;
+    before = next;
   }
+}
+
+/**
+ * One step of an action's count. It keeps no letter, because thousands of bodies may not fit into memory.
+ * @returns the cursor of the next step; null at the end
+ * @throws LedgerError of a broker group that does not answer
+ */
+export async function visitOldestLetters(
+  sources: Sources,
+  { group, filter, cursor }: LetterSearch,
+  visit: (letter: DeadLetter) => unknown,
+): Promise<string | null> {
+  const { port, clock } = sources.cluster;
+  const isListed = letterTest(filter, new ReadableTopics(sources));
+  const untilMs = clock.monotonicMs() + STEP_MS;
+  const from = placesIn(cursor);
+  const reached = new Map(from.map((place) => [place.brokerName, place]));
+
+  let read = 0;
+  for await (const letter of new DeadLetterReader(port, group, undefined).all(from)) {
+    if (await isListed(letter)) await visit(letter);
+    reached.set(letter.brokerName, { brokerName: letter.brokerName, offset: letter.offset + 1 });
+    if (++read === STEP_LETTERS || clock.monotonicMs() >= untilMs) return cursorOf([...reached.values()]);
+  }
+  return null;
 }
 
 const cursorOf = (places: readonly DeadLetterPlace[]): string =>
   places.map(({ brokerName, offset }) => `${brokerName}:${offset}`).join(',');
 
 /** @throws Refusal BAD_REQUEST */
-function placesIn(cursor: string | null): readonly DeadLetterPlace[] {
+function placesIn(cursor: LetterSearch['cursor']): readonly DeadLetterPlace[] {
   return (cursor?.split(',') ?? []).map((text) => {
     const [, brokerName, offset] = PLACE.exec(text) ?? [];
     if (brokerName === undefined) throw badRequest('cursor is not valid: pass `next` of an earlier answer unchanged');
@@ -75,22 +89,24 @@ function placesIn(cursor: string | null): readonly DeadLetterPlace[] {
 }
 
 /** Whether the list has a dead letter. Its export, its replay and its removal ask the same. */
-export async function isListed(
-  { message, msgId, origin, reason, member, replays }: DeadLetter,
-  { text = '', errorKind = '', worker = '', notReplayed = false, topic = origin.topic, dedupKey }: Wanted,
+export function letterTest(
+  filter: DeadLetterFilter,
   readable: ReadableTopics,
-): Promise<boolean> {
-  if ((notReplayed && replays > 0) || origin.topic !== topic) return false;
-  const parts = typedParts(text);
-  if (parts.length === 0 && errorKind === '' && worker === '' && dedupKey === undefined) return true;
-  // A match would tell what its error or key contains.
-  if (!(await readable.has(origin.topic))) return false;
-  if (errorKind !== '' && !isOfKind(reason ?? '', errorKind)) return false;
-  if (worker !== '' && member !== worker) return false;
-  if (dedupKey !== undefined && !(message.hasSoundProperties && message.dedupKey === dedupKey)) return false;
+): (letter: DeadLetter) => Promise<boolean> {
+  const narrowing = narrowingOf((name) => filter[name]);
+  const isNarrowed = Object.keys(narrowing).length > 0;
+  const { key, tag, orderingKey } = narrowing;
 
-  const labels = message.hasSoundProperties
-    ? [message.tag, message.dedupKey, message.orderingKey, ...message.keys]
-    : [];
-  return [reason, origin.topic, member, msgId, ...labels].some((each) => hasParts(each ?? '', parts));
+  return async (letter) => {
+    const { origin, reason, member, replays } = letter;
+    if (origin.topic !== (filter.topic ?? origin.topic) || (filter.notReplayed === true && replays > 0)) return false;
+    if (!isNarrowed) return true;
+
+    // A match would tell what its error or key contains.
+    if (!(await readable.has(origin.topic))) return false;
+    return (
+      matchesLetter(letter, { key, tag, orderingKey }) &&
+      matchesAttempt(narrowing, { reason: reason ?? '', worker: member })
+    );
+  };
 }

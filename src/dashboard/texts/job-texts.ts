@@ -80,9 +80,12 @@ export function jobDetails(
  */
 export function headlineOf(error: string): string {
   const [first = ''] = error.split('\n', 1);
-  if (!/(^|[:[{])\s*$/.test(first)) return first.trim();
+  return /(^|[:[{])\s*$/.test(first) ? withoutStack(error) : first.trim();
+}
 
-  const [message = ''] = error.split(/\n +at /, 1);
+/** All lines of an error before its stack, as one line. The cause of a failed command is in its second line. */
+export function withoutStack(error: string): string {
+  const [message = ''] = error.split(/\n[ \t]+at /, 1);
   return message.replace(/\s+/g, ' ').trim();
 }
 
@@ -90,4 +93,4 @@ export function headlineOf(error: string): string {
 export const kindText = (kind: string): string => kind.split('\n', 1)[0] as string;
 
 export const UNSEARCHED_LETTERS =
-  'Not all dead letters were searched for this dedupKey. The filter of their list finds it.';
+  'Not all dead letters were searched for this dedupKey. The field Key of their list finds it.';

@@ -103,7 +103,7 @@ export const MAX_KEY_TOPICS = 64;
 
 const keyTopicsRequest = map({
   key: textUpTo(0xffff),
-  /** Looks among the deduplication keys that are taken, whatever the times, instead of in the index of keys. */
+  /** Looks among the deduplication keys, taken or free again, instead of among `keys`. The times do not apply. */
   isDedupKey: bool,
   /** Log times in ms, both included. */
   fromTimeMs: u53,

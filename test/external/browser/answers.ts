@@ -551,7 +551,6 @@ export const ANSWERS: Pages = {
     filter: {},
     rows: DEAD_LETTERS,
     total: 6,
-    searched: 6,
     next: null,
   },
   deadLetter: {
@@ -684,6 +683,7 @@ export const ACTION_ANSWERS: { readonly [A in keyof Actions]: Actions[A]['answer
     letters: [{ brokerName: 'a', offset: 101, replays: 0 }],
     topics: [{ topic: 'orders', count: 2, groups: ['billing', 'mail', HOSTILE] }],
     refused: [],
+    next: null,
   },
   replay: {
     replayed: [{ brokerName: 'a', offset: 100, to: { topic: 'orders', brokerName: 'a', queueId: 3, offset: 13_100 } }],

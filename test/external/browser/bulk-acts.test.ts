@@ -82,14 +82,62 @@ test('a removal of dead letters goes on over several steps', PATIENT, async () =
     true,
     Array.from({ length: 1_200 }, (_, at) => [`k${at}`, at % 12 === 0 ? 'rare' : 'usual', 'gone']),
   );
-  await page.goto(`${origin}/#/dead-letters/clicks?filter=usual`);
+  await page.goto(`${origin}/#/dead-letters/clicks?tag=usual`);
   await press('Remove all that match…');
   await press('Remove 1,100 dead letters');
   await page.getByText('Removed 1,100 dead letters.').waitFor();
   expect(await client.jobs('clicks').counts()).toMatchObject({ deadLetter: 100 });
 });
 
-test('dead letters are exported and removed by topic, tag, error and selection', PATIENT, async () => {
+test(
+  'the fields of dead letters are exact, reach the oldest letter, and a replay keeps the order',
+  PATIENT,
+  async () => {
+    const queue = client.jobs('cards');
+    const tenantOf = (at: number): string => (at < 3 ? 'acme' : `acme-${at % 4}`);
+    const bodies = Array.from({ length: 5_205 }, (_, at) => String(at));
+    await queue.addMany(bodies.map((body, at) => ({ body, orderingKey: tenantOf(at) })));
+    const died: string[] = [];
+    const failing = await queue.work(
+      (job) => {
+        died.push(job.text());
+        throw new NonRetryableError(died.length <= 5 ? 'status 503' : 'card declined');
+      },
+      { concurrency: 200, onError: () => undefined },
+    );
+    await expect.poll(async () => (await queue.counts()).deadLetter, PATIENT).toBe(bodies.length);
+    await failing.close();
+
+    const field = (name: string) => page.getByRole('searchbox', { name, exact: true });
+    await page.goto(`${origin}/#/dead-letters/cards`);
+    await field('Error contains').fill('503');
+    await page.getByText(/^5 dead letters/).waitFor();
+    await takePictures(page, 'letters-narrowed', false);
+    await field('Error contains').fill('');
+    await field('Ordering key').fill('acme');
+    await press('Remove all that match…');
+    await press('Remove 3 dead letters');
+    await page.getByText('Removed 3 dead letters.').waitFor();
+
+    const dead = await Array.fromAsync(client.admin().deadLetters('cards'), ({ message }) => message);
+    await field('Ordering key').fill(' ');
+    await press('Replay all…');
+    await page.getByLabel('Type 5202 to replay so many').fill('5202');
+    await takePictures(page, 'dialog-replay-many', false);
+    await press('Replay 5,202 dead letters');
+    await page.getByText('5,202 dead letters replayed.').waitFor();
+
+    const waiting = await Array.fromAsync(queue.listAll({ state: 'waiting' }));
+    const idsByKey = (jobs: readonly { msgId: string; orderingKey: string | undefined }[]) =>
+      Object.groupBy(
+        jobs.map(({ msgId, orderingKey }) => `${orderingKey} ${msgId}`),
+        (line) => line.split(' ')[0] as string,
+      );
+    expect(idsByKey(waiting)).toEqual(idsByKey(dead));
+  },
+);
+
+test('dead letters are exported and removed by topic, error and selection', PATIENT, async () => {
   await run('sender', 'sms', 'pod', true, [
     ['job-1', 'promo', 'status 400'],
     ['job-2', 'code', 'the promo has ended'],
@@ -97,21 +145,21 @@ test('dead letters are exported and removed by topic, tag, error and selection',
     ['job-4', 'code', 'status 500'],
   ]);
   await run('sender', 'mails', 'pod', true, [['job-5', 'promo', 'status 400']]);
-  await page.goto(`${origin}/#/jobs/sender?state=deadLetter&topic=sms&filter=promo`);
-  await expectRows('job-1', 'job-2');
+  await page.goto(`${origin}/#/jobs/sender?state=deadLetter&topic=sms&error=400`);
+  await expectRows('job-1', 'job-3');
   const [download] = await Promise.all([page.waitForEvent('download'), press('Export all that match')]);
-  expect(readFileSync(await download.path(), 'utf8').match(/job-\d/g)).toEqual(['job-1', 'job-2']);
+  expect(readFileSync(await download.path(), 'utf8').match(/job-\d/g)).toEqual(['job-1', 'job-3']);
   await press('Remove all that match…');
   await page.getByRole('button', { name: 'Remove 2 dead letters', disabled: false }).waitFor();
   await takePictures(page, 'dialog-remove-dead', false);
   await press('Remove 2 dead letters');
   await page.getByText('Removed 2 dead letters.').waitFor();
   await page.goto(`${origin}/#/dead-letters/sender`);
-  await expectRows('job-3', 'job-4', 'job-5');
+  await expectRows('job-2', 'job-4', 'job-5');
   await page.getByRole('row', { name: 'job-4' }).getByRole('checkbox').check();
   await press('Remove 1…');
   await press('Remove 1 dead letter');
-  await expectRows('job-3', 'job-5');
+  await expectRows('job-2', 'job-5');
 });
 
 test('a replayed dead letter is listed on request, and can be removed', PATIENT, async () => {

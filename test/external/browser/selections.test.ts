@@ -264,9 +264,9 @@ test('a dead letter is found by its keys, and its original is the unedited one',
   expect(await site.page.getByText('no price').count()).toBe(0);
   await takePicture(site.page, 'letter-search');
 
-  await site.open('dead-letters/invoices?filter=invoice-70');
+  await site.open('dead-letters/invoices?key=invoice-70');
   await expectRows(1);
-  await site.open('dead-letters/invoices?filter=customer-3');
+  await site.open('dead-letters/invoices?orderingKey=customer-3');
   await expectRows(1);
   await rows().getByRole('link').first().click();
   await site.page.getByText('Deduplication key').waitFor();

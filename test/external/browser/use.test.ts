@@ -554,19 +554,38 @@ describe('actions', () => {
 
   test('all dead letters that match a filter are replayed', async () => {
     const letters = [{ brokerName: 'a', offset: 104, replays: 0 }];
-    host.actionAnswers.previewReplay = { ...ACTION_ANSWERS.previewReplay, count: 1, letters, hasMore: true };
+    host.actionAnswers.previewReplay = { ...ACTION_ANSWERS.previewReplay, count: 1, letters };
     await open('dead-letters/billing');
-    await page.getByLabel('Filter by error, topic or key').fill('price');
-    await page.waitForURL(/filter=price/);
+    await page.getByLabel('Error contains').fill('price');
+    await page.waitForURL(/error=price/);
     await page.getByRole('button', { name: 'Replay all that match…' }).click();
-    await page.getByText('There may be older ones').waitFor();
     await page.getByRole('button', { name: 'Replay 1 dead letter' }).click();
     await page.getByText('1 dead letter replayed').waitFor();
     expect(host.actions).toEqual([
-      { act: 'previewReplay', group: 'billing', filter: { text: 'price', notReplayed: true }, retry: true },
+      { act: 'previewReplay', group: 'billing', filter: { error: 'price', notReplayed: true }, retry: true },
       { act: 'replay', group: 'billing', letters, ownGroupOnly: true, retry: true },
     ]);
-    expect(host.queries.at(-1)?.query).toEqual({ group: 'billing', filter: 'price', notReplayed: 'true' });
+    expect(host.queries.at(-1)?.query).toEqual({ group: 'billing', error: 'price', notReplayed: 'true' });
+  });
+
+  test('a replay stops after a thousand in which a letter has failed', async () => {
+    const letters = Array.from({ length: 3_000 }, (_, offset) => ({ brokerName: 'a', offset, replays: 0 }));
+    const refused = [{ brokerName: 'a', offset: 7, code: 'DISK_FULL', message: 'the disks are full' }];
+    host.actionAnswers.previewReplay = { ...ACTION_ANSWERS.previewReplay, count: letters.length, letters };
+    host.actionAnswers.replay = { ...ACTION_ANSWERS.replay, refused };
+    await open('dead-letters/billing');
+    await page.getByRole('button', { name: 'Replay all…' }).click();
+    await page.getByLabel('Type 3000 to replay so many').fill('3000');
+    await page.getByRole('button', { name: 'Replay 3,000 dead letters' }).click();
+    await page.getByText('The replay has stopped before the 2,000 newest. 1 refused: DISK_FULL').waitFor();
+    expect(host.actions.slice(1)).toMatchObject([{ act: 'replay', letters: letters.slice(0, 1_000) }]);
+  });
+
+  test('a list of dead letters searches on until it has a row', async () => {
+    host.answers.deadLetters = { ...ANSWERS.deadLetters, rows: [], next: 'a:800' };
+    await open('dead-letters/billing?error=503');
+    await page.getByText('Searching …').waitFor();
+    await expect.poll(() => host.queries.at(-1)?.query).toMatchObject({ error: '503', cursor: 'a:800' });
   });
 
   test('viewers without the permission get the command', async () => {

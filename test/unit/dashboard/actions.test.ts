@@ -27,7 +27,7 @@ async function committed(brokerName: string): Promise<[number, number][]> {
 }
 
 test.each([
-  { act: 'previewRemoveDead', filter: { text: ' ' } },
+  { act: 'previewRemoveDead', filter: { orderingKey: ' ' } },
   { act: 'previewReplay', filter: { worker: '' } },
   { act: 'previewRemove', topic: 'orders', state: 'waiting', narrowing: { key: ' ' } },
   { act: 'previewRun', topic: 'orders', narrowing: { error: '' } },
@@ -175,6 +175,7 @@ describe('dead letters', () => {
       again: 0,
       topics: [{ topic: 'orders', count: 1, groups: ['mail'] }],
       refused: [],
+      next: null,
     });
   });
 

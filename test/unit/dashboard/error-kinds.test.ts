@@ -54,6 +54,34 @@ test('errors that begin with a line break are told apart by their further lines'
   ]);
 });
 
+test('the second line of an error tells its kind', () => {
+  const failed = (cause: string) => (i: number) =>
+    `Error: Command failed: convert ${i}.png\n${cause}\n\tat run (a.js:1)`;
+  expect(
+    entriesOf([...times(12, failed('no space left')), ...times(6, (i) => failed('corrupt image')(i + 12))]),
+  ).toEqual([
+    ['Error: Command failed: convert … no space left', 12, 12],
+    ['Error: Command failed: convert … corrupt image', 6, 6],
+  ]);
+});
+
+test('rare statuses and causes stay apart beside a very frequent error', () => {
+  const errors = [
+    ...times(1_400, (i) => `Error: card ${i + 1_000} declined`),
+    ...times(3, () => 'Error: refused: ETIMEDOUT'),
+    ...times(2, () => 'Error: refused: ECONNRESET'),
+    ...[402, 404, 409].map((status) => `Error: status ${status}`),
+  ];
+  expect(entriesOf(errors).map(([text]) => text)).toEqual([
+    'Error: card … declined',
+    'Error: refused: ETIMEDOUT',
+    'Error: refused: ECONNRESET',
+    'Error: status 402',
+    'Error: status 404',
+    'Error: status 409',
+  ]);
+});
+
 test('each entry selects as many errors as it counts', async () => {
   const piece = fc.oneof(
     fc.constantFrom('Error:', 'failed', 'Failed', ' ', ' ', '\n', '/', '…'),

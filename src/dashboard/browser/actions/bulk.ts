@@ -15,9 +15,9 @@ import type { Notice } from '../view.ts';
 import { finish, type ListDialogProps } from './list-dialog.ts';
 
 /** Rows in one request. */
-const PIECE = 1_000;
+export const PIECE = 1_000;
 /** It also ends the count of a list that grows faster than it is read. */
-const MAX_ROWS = 100_000;
+export const MAX_ROWS = 100_000;
 
 interface Row {
   readonly brokerName: string;

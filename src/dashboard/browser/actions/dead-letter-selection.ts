@@ -2,7 +2,8 @@ import type { ComponentChildren } from 'preact';
 import type { DeadLetterFilter } from '../../api/actions.ts';
 import type { DeadLetterRow } from '../../api/dead-letters.ts';
 import { formatCount } from '../../texts/format.ts';
-import { headlineOf, kindText } from '../../texts/job-texts.ts';
+import { headlineOf } from '../../texts/job-texts.ts';
+import { factsOf } from './job-list.ts';
 import { type Fact, facts } from './list-dialog.ts';
 
 /** The dead letters that the user has ticked, or all that the list has with a filter. */
@@ -18,8 +19,8 @@ export const keysOf = ({ dedupKey, keys }: DeadLetterRow): string[] => [...new S
 /** Ticked letters may be on other pages of the list, so a dialog names them. */
 export function selectionFacts(selection: LetterSelection): ComponentChildren {
   if (!isTicked(selection)) {
-    const { topic, errorKind = '', worker, text } = selection;
-    return facts(['Topic', topic], ['Error', kindText(errorKind)], ['Worker', worker], ['Filter', text]);
+    const { topic, notReplayed: _, ...narrowing } = selection;
+    return facts(['Topic', topic], ...factsOf(narrowing));
   }
 
   const names = selection.map((letter) => keysOf(letter)[0] ?? letter.msgId);

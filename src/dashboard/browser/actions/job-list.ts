@@ -33,7 +33,7 @@ function namedIn(narrowing: JobNarrowing): { readonly title: string; readonly fl
   });
 }
 
-const factsOf = (narrowing: JobNarrowing): Fact[] => namedIn(narrowing).map(({ title, text }) => [title, text]);
+export const factsOf = (narrowing: JobNarrowing): Fact[] => namedIn(narrowing).map(({ title, text }) => [title, text]);
 
 const flagsOf = (narrowing: JobNarrowing): string =>
   namedIn(narrowing)

@@ -1,12 +1,14 @@
 import { type ComponentChildren, h, type JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { counted } from '../../../base/counted.ts';
-import type { DeadLetterEdits, RefusedDeadLetter, ReplayPreview, ReplayResult } from '../../api/actions.ts';
+import type { DeadLetterEdits, RefusedDeadLetter } from '../../api/actions.ts';
 import { formatCount } from '../../texts/format.ts';
-import { Dialog, Failed, useAction, usePreview } from '../dialog.ts';
+import { Dialog, Failed } from '../dialog.ts';
 import { Name } from '../elements.ts';
 import type { Notice } from '../view.ts';
+import { PIECE } from './bulk.ts';
 import { isTicked, type LetterSelection, selectionFacts } from './dead-letter-selection.ts';
+import { type Plan, type Progress, usePieces, usePlan } from './replay-steps.ts';
 
 /** Above this, the number of dead letters must be typed. */
 const MANY = 100;
@@ -61,34 +63,31 @@ export function ReplayDialog({
   const newTopic = changes?.topic === undefined ? {} : { topic: changes.topic };
   const choice =
     chosen === null ? { filter: { ...letters, ...(retry && { notReplayed: true }) } } : { letters: chosen };
-  const { answer: plan, error: failure } = usePreview(
-    'previewReplay',
+  const { plan, error: failure } = usePlan(
     chosen?.length === 0 ? null : { group, ...choice, ...newTopic, ...(retry && { retry }) },
   );
-  const { isRunning, error, run } = useAction();
+
+  const request = {
+    group,
+    letters: plan?.letters ?? [],
+    ownGroupOnly,
+    ...(retry && { retry }),
+    ...(changes && { changes }),
+  };
+  const { progress, error, start } = usePieces(request, (end) => {
+    const [refused] = end.refused;
+    if (correction !== undefined && refused !== undefined) return correction.onBack(refused);
+    notify(noticeOf(end));
+    onDone?.();
+    refresh();
+    onClose();
+  });
+  const isStarted = progress !== null;
+  const isRunning = isStarted && error === null;
   const isSure =
     plan !== null && plan.count > 0 && (plan.count <= MANY || typed.replaceAll(/\D/g, '') === String(plan.count));
-  const replay = (): void =>
-    run(
-      'replay',
-      {
-        group,
-        letters: plan?.letters ?? [],
-        ownGroupOnly,
-        ...(retry && { retry }),
-        ...(changes && { changes }),
-      },
-      (result) => {
-        const [refused] = result.refused;
-        if (correction !== undefined && refused !== undefined) return correction.onBack(refused);
-        notify(noticeOf(result));
-        onDone?.();
-        refresh();
-        onClose();
-      },
-    );
   const closeLabel = isRunning ? 'Close' : 'Cancel';
-  const pendingText = chosen?.length === 0 ? 'These were replayed before.' : 'Looking up who reads the topics …';
+  const pendingText = chosen?.length === 0 ? 'These were replayed before.' : 'Counting …';
   const pending = failure === null ? h('p', { class: 'secondary' }, pendingText) : null;
 
   return h(
@@ -99,16 +98,20 @@ export function ReplayDialog({
       cancel: correction === undefined ? closeLabel : 'Back',
       buttons: h(
         'button',
-        { type: 'button', class: 'danger', disabled: !isSure || isRunning, onClick: replay },
+        { type: 'button', class: 'danger', disabled: !isSure || isRunning, onClick: start },
         plan === null ? 'Replay' : `Replay ${counted(plan.count, 'dead letter')}`,
       ),
     },
     selectionFacts(letters),
     plan === null ? pending : h(Receivers, { plan, onlyGroup: ownGroupOnly ? group : null }),
     plan === null || leftOut === 0 ? null : h('p', { class: 'warning' }, leftOutText(leftOut)),
-    check('Only for this group', ownGroupOnly, setOwnGroupOnly),
+    check('Only for this group', ownGroupOnly, isStarted ? null : setOwnGroupOnly),
     mayRetry
-      ? check('Also if it was replayed before, or its key is taken or has moved', isRepeating, setIsRepeating)
+      ? check(
+          'Also if it was replayed before, or its key is taken or has moved',
+          isRepeating,
+          isStarted ? null : setIsRepeating,
+        )
       : null,
     edited.length === 0 ? null : h('p', null, `It is sent with your changes to: ${edited.join(', ')}.`),
     losesKeys ? h('p', null, 'The copy has no deduplication key, so it does not hold back a duplicate.') : null,
@@ -124,7 +127,7 @@ export function ReplayDialog({
           }),
         )
       : null,
-    isRunning ? h('p', { class: 'secondary' }, 'Replaying … This goes on if you close the dialog.') : null,
+    isRunning && plan !== null ? h('p', { class: 'secondary', role: 'status' }, progressText(plan, progress)) : null,
     h(Failed, { error: failure ?? error }),
   );
 }
@@ -132,34 +135,33 @@ export function ReplayDialog({
 const leftOutText = (count: number): string =>
   `Left out: ${counted(count, 'selected dead letter')} that ${count === 1 ? 'was' : 'were'} replayed before.`;
 
-function check(label: string, checked: boolean, set: (checked: boolean) => void): JSX.Element {
+/** @param set null: it cannot be changed any more */
+function check(label: string, checked: boolean, set: ((checked: boolean) => void) | null): JSX.Element {
   return h(
     'label',
     { class: 'check' },
-    h('input', { type: 'checkbox', checked, onChange: () => set(!checked) }),
+    h('input', { type: 'checkbox', checked, disabled: set === null, onChange: () => set?.(!checked) }),
     label,
   );
 }
 
-function Receivers({
-  plan,
-  onlyGroup,
-}: {
-  readonly plan: ReplayPreview;
-  readonly onlyGroup: string | null;
-}): JSX.Element {
-  const { refused, count, again, hasMore, topics } = plan;
+function Receivers({ plan, onlyGroup }: { readonly plan: Plan; readonly onlyGroup: string | null }): JSX.Element {
+  const { refused, count, again, next, topics } = plan;
   const others = onlyGroup === null ? 'Every group that reads a topic gets them' : 'Other groups skip them';
   return h(
     'div',
     { class: 'stack' },
     count + refused.length === 0
       ? h('p', null, 'No dead letter matches.')
-      : h('p', null, `They are sent to their topics again. ${others}. The dead letters stay as a record.`),
+      : h(
+          'p',
+          null,
+          `They are sent to their topics again, oldest first. ${others}. The dead letters stay as a record.`,
+        ),
     again === 0
       ? null
       : h('p', { class: 'warning' }, `${formatCount(again)} of these ${again === 1 ? 'was' : 'were'} replayed before.`),
-    hasMore ? h('p', null, 'These are the newest. There may be older ones: replay those afterwards.') : null,
+    next === null ? null : h('p', { class: 'warning' }, 'These are the oldest. Repeat this afterwards for the others.'),
     h(
       'ul',
       { class: 'plain' },
@@ -186,7 +188,7 @@ function Receivers({
 }
 
 function groupNames(
-  { groups, mayHaveMoreGroups }: Omit<ReplayPreview['topics'][number], 'topic' | 'count'>,
+  { groups, mayHaveMoreGroups }: Omit<Plan['topics'][number], 'topic' | 'count'>,
   onlyGroup: string | null,
 ): ComponentChildren {
   if (onlyGroup !== null) {
@@ -200,12 +202,17 @@ function groupNames(
   return [names, mayHaveMoreGroups ? ', and perhaps further groups' : ''];
 }
 
-function noticeOf({ replayed, refused }: ReplayResult): Notice {
-  const done = `${counted(replayed.length, 'dead letter')} replayed.`;
-  return refused.length === 0
-    ? { text: done, severity: 'good' }
-    : {
-        text: `${done} ${formatCount(refused.length)} refused: ${refused[0]?.code} ${refused[0]?.message}`,
-        severity: 'warning',
-      };
+function progressText({ count }: Plan, { rest }: Progress): string {
+  if (count <= PIECE) return 'Replaying … This goes on if you close the dialog.';
+  return `${formatCount(count - rest.length)} of ${formatCount(count)} done. The replay stops if you close the dialog.`;
+}
+
+function noticeOf({ replayed, refused, rest }: Progress): Notice {
+  const [first] = refused;
+  const remarks = [
+    rest.length > 0 && `The replay has stopped before the ${formatCount(rest.length)} newest.`,
+    first !== undefined && `${formatCount(refused.length)} refused: ${first.code} ${first.message}`,
+  ].filter((remark) => remark !== false);
+  const text = [`${counted(replayed, 'dead letter')} replayed.`, ...remarks].join(' ');
+  return { text, severity: remarks.length === 0 ? 'good' : 'warning' };
 }

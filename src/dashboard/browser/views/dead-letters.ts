@@ -4,18 +4,18 @@ import { counted } from '../../../base/counted.ts';
 import type { DeadLetterFilter } from '../../api/actions.ts';
 import type { DeadLetterRow } from '../../api/dead-letters.ts';
 import { formatCount, shellWord, UNKNOWN } from '../../texts/format.ts';
-import { headlineOf } from '../../texts/job-texts.ts';
 import { keysOf } from '../actions/dead-letter-selection.ts';
 import { DownloadButton } from '../actions/download.ts';
 import { RemoveDeadLettersDialog } from '../actions/remove-dead-letters.ts';
 import { ReplayDialog } from '../actions/replay.ts';
-import { addressOf, given, type PageAddress, type Query } from '../address.ts';
+import { addressOf, type PageAddress, type Query } from '../address.ts';
 import { BODY_COLUMN } from '../body-start.ts';
-import { Empty, emptyTitle, Head, Label, Link, Name, NameLink, NoneVisible, Time, TimeTitle } from '../elements.ts';
+import { Head, Label, Link, Name, NameLink, NoneVisible, Time, TimeTitle } from '../elements.ts';
 import { type Column, Filter, Table } from '../list.ts';
 import { changeQuery } from '../navigation.ts';
 import { ActionButton, type ViewProps } from '../view.ts';
-import { ChosenEntry } from './chosen-entry.ts';
+import { LAST_ERROR } from './job-columns.ts';
+import { EmptyPage, isNarrowed, narrowingFields, narrowingIn, pageLinks, useSearchSteps } from './list-controls.ts';
 
 /** Without a group in the address, the groups that have dead letters. */
 export function DeadLettersView(props: ViewProps<'deadLetters'>): JSX.Element {
@@ -95,18 +95,10 @@ function columnsFor(group: string): readonly Column<DeadLetterRow>[] {
       hasValue: ({ orderingKey }) => orderingKey !== null,
     },
     BODY_COLUMN,
-    {
-      id: 'reason',
-      title: 'Last error',
-      isText: true,
-      cell: ({ reason }) =>
-        reason === null
-          ? UNKNOWN
-          : h('span', { class: 'reason', title: reason }, h(Name, { text: headlineOf(reason) })),
-    },
+    LAST_ERROR,
     {
       id: 'member',
-      title: 'Failed at',
+      title: 'Worker',
       cell: ({ member }) => (member === null ? UNKNOWN : h(Label, { text: member })),
     },
     { id: 'attempts', title: 'Attempts', isNumber: true, cell: ({ attempts }) => formatCount(attempts) },
@@ -127,17 +119,15 @@ interface ListProps extends ViewProps<'deadLetters'> {
 }
 
 /** The list leaves out replayed letters unless it is asked for them, as all counts of dead letters do. */
-function filterOf({ query }: PageAddress): DeadLetterFilter {
-  const { filter: text, errorKind, worker, replayed } = query;
-  return { ...Object.fromEntries(given({ text, errorKind, worker })), notReplayed: replayed !== 'true' };
+function filterOf(place: PageAddress): DeadLetterFilter {
+  const topic = place.query['topic']?.trim();
+  return { ...narrowingIn(place), ...(topic && { topic }), notReplayed: place.query['replayed'] !== 'true' };
 }
-
-const isNarrowed = ({ text, errorKind, worker }: DeadLetterFilter): boolean => Boolean(text || errorKind || worker);
 
 /** Asks for the list that an address shows. */
 export function lettersQuery(place: PageAddress): Query {
-  const { text, errorKind, worker, notReplayed } = filterOf(place);
-  return { filter: text, errorKind, worker, notReplayed: notReplayed ? 'true' : null, cursor: place.query['cursor'] };
+  const { notReplayed, ...filter } = filterOf(place);
+  return { ...filter, notReplayed: notReplayed ? 'true' : null, cursor: place.query['cursor'] };
 }
 
 interface Ticks {
@@ -175,21 +165,28 @@ export function DeadLetterList(props: ListProps): JSX.Element {
   const { rows, total, next } = answer;
   const { ticked, tick, clear } = useTicks(props);
   const filter = filterOf(place);
+  const none = {
+    title: filter.topic === undefined ? 'There are no dead letters' : 'There are no dead letters of this topic',
+    text:
+      total > 0 && filter.notReplayed
+        ? 'Replayed ones are left out.'
+        : 'Everything was processed, or is still being retried.',
+  };
+  useSearchSteps(answer);
   return h(
     'div',
     { class: 'letters' },
-    (total > 0 || isNarrowed(filter)) &&
+    (total > 0 || isNarrowed(place)) &&
       h(
         'div',
         { class: 'narrowing' },
-        h(Filter, { place, label: 'Filter by error, topic or key' }),
-        h(ChosenEntry, { place, name: 'errorKind' }),
-        h(ChosenEntry, { place, name: 'worker' }),
+        props.topic === undefined && h(Filter, { place, name: 'topic', label: 'Topic' }),
+        narrowingFields(place, 'deadLetter'),
         h(ReplayedSwitch, { isOn: !filter.notReplayed }),
         h(Acts, { ...props, letters: [...ticked.values()], onDone: clear }),
       ),
     rows.length === 0
-      ? h(NoRows, { answer })
+      ? h(EmptyPage, { answer, place, noun: 'dead letter', none })
       : h(Table<DeadLetterRow>, {
           caption: `Dead letters of ${group}`,
           columns: columnsFor(group),
@@ -212,7 +209,7 @@ interface ActsProps extends ListProps {
 /** They act on the selection, or else on all pages of the list. */
 function Acts({ answer, place, refresh, notify, group, topic, letters, onDone }: ActsProps): JSX.Element {
   const filter = { ...filterOf(place), ...(topic !== undefined && { topic }) };
-  const all = isNarrowed(filter) ? 'all that match' : 'all';
+  const all = isNarrowed(place) || filter.topic !== topic ? 'all that match' : 'all';
   const which = letters.length > 0 ? formatCount(letters.length) : all;
   const selection = letters.length > 0 ? letters : filter;
   const onRemoved = (): void => {
@@ -220,7 +217,7 @@ function Acts({ answer, place, refresh, notify, group, topic, letters, onDone }:
     refresh();
   };
 
-  // The commands do not have the page's filters, so they name the letters of a narrowed list.
+  // The commands lack some of the page's filters, so they name the letters of a narrowed list.
   const places = (letters.length > 0 ? letters : answer.rows).map(
     ({ brokerName, offset }) => `${brokerName}:${offset}`,
   );
@@ -232,7 +229,7 @@ function Acts({ answer, place, refresh, notify, group, topic, letters, onDone }:
     h(DownloadButton, {
       label: `Export ${all}`,
       path: 'export',
-      query: { group, topic, ...lettersQuery(place), cursor: null },
+      query: { ...lettersQuery(place), group, topic: filter.topic, cursor: null },
       fileName: `${group}.jsonl`,
     }),
     h(ActionButton, {
@@ -263,18 +260,6 @@ function ReplayedSwitch({ isOn }: { readonly isOn: boolean }): JSX.Element {
   );
 }
 
-function NoRows({ answer }: Pick<ViewProps<'deadLetters'>, 'answer'>): JSX.Element {
-  const { filter, total, searched, next } = answer;
-  const text = `${counted(searched, 'dead letter')} searched.`;
-  if (next !== null) return h(Empty, { title: 'Nothing found yet', text });
-  if (total > 0 && isNarrowed(filter))
-    return h(Empty, { title: emptyTitle(answer, 'No dead letter matches the filter'), text });
-  return h(Empty, {
-    title: emptyTitle(answer, 'There are no dead letters'),
-    text: searched > 0 ? 'Replayed ones are left out.' : 'Everything was processed, or is still being retried.',
-  });
-}
-
 interface FooterProps extends Pick<ViewProps<'deadLetters'>, 'answer' | 'place'> {
   readonly selectedCount: number;
   readonly onClear: () => void;
@@ -283,7 +268,6 @@ interface FooterProps extends Pick<ViewProps<'deadLetters'>, 'answer' | 'place'>
 /** The count below the list, and the links to its other pages. */
 function Footer({ answer: { rows, next }, place, selectedCount, onClear }: FooterProps): JSX.Element {
   const { cursor } = place.query;
-  const { path } = place;
   const where = next === null && cursor === undefined ? '' : ' on this page';
   return h(
     'div',
@@ -292,8 +276,7 @@ function Footer({ answer: { rows, next }, place, selectedCount, onClear }: Foote
     selectedCount === 0
       ? null
       : h('button', { type: 'button', class: 'small', onClick: onClear }, `Clear selection of ${selectedCount}`),
-    cursor === undefined ? null : h(Link, { path, query: { ...place.query, cursor: null } }, 'Newest'),
-    next === null ? null : h(Link, { path, query: { ...place.query, cursor: next } }, 'Older'),
+    pageLinks(place, next),
   );
 }
 

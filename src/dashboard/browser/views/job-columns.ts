@@ -2,7 +2,7 @@ import { type ComponentChildren, h, type JSX } from 'preact';
 import type { BrokerPlace } from '../../api/common.ts';
 import type { JobRow, JobsPage } from '../../api/jobs.ts';
 import { formatCount, formatDuration } from '../../texts/format.ts';
-import { awaitedText, headlineOf } from '../../texts/job-texts.ts';
+import { awaitedText, withoutStack } from '../../texts/job-texts.ts';
 import { BODY_COLUMN } from '../body-start.ts';
 import { Label, Link, Name, Time, TimeTitle } from '../elements.ts';
 import type { Column } from '../list.ts';
@@ -40,7 +40,7 @@ export const LAST_ERROR: Column<Pick<JobRow, 'reason'>> = {
   title: 'Last error',
   isText: true,
   cell: ({ reason }) =>
-    reason === null ? '' : h('span', { class: 'reason', title: reason }, h(Name, { text: headlineOf(reason) })),
+    reason === null ? '' : h('span', { class: 'reason', title: reason }, h(Name, { text: withoutStack(reason) })),
   hasValue: ({ reason }) => reason !== null,
 };
 

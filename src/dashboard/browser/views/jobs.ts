@@ -6,18 +6,26 @@ import type { JobRow, JobsPage } from '../../api/jobs.ts';
 import { formatAtLeast, formatCount, shellWord } from '../../texts/format.ts';
 import { RemoveAllButton, RunAllButton } from '../actions/job-list.ts';
 import { JobButtons, type JobList } from '../actions/jobs.ts';
-import { addressOf, given, type PageAddress } from '../address.ts';
+import { addressOf, type PageAddress } from '../address.ts';
 import type { RequestError } from '../connection.ts';
 import { Failed } from '../dialog.ts';
-import { Empty, emptyTitle, Link, Name, Panel } from '../elements.ts';
+import { Empty, Link, Name, Panel } from '../elements.ts';
 import { useFeed } from '../feed.ts';
-import { type Column, Filter, Table } from '../list.ts';
+import { type Column, Table } from '../list.ts';
 import { changeQuery } from '../navigation.ts';
 import type { ViewProps } from '../view.ts';
-import { ChosenEntry } from './chosen-entry.ts';
 import { DeadLetterList, lettersQuery } from './dead-letters.ts';
 import { jobColumns } from './job-columns.ts';
 import { Failures } from './job-failures.ts';
+import {
+  EmptyPage,
+  hasErrors,
+  isNarrowed,
+  narrowingFields,
+  narrowingIn,
+  pageLinks,
+  useSearchSteps,
+} from './list-controls.ts';
 
 type State = JobsPage['state'];
 
@@ -43,14 +51,13 @@ const STREAM_STATES: readonly State[] = ['waiting', 'delayed', 'deadLetter'];
 /** Finished jobs are not counted. */
 const countOf = ({ state, counts }: Pick<JobsPage, 'state' | 'counts'>): number =>
   state === 'finished' ? 0 : (counts?.[state] ?? 0);
-const hasErrors = (state: State): boolean => state === 'retrying' || state === 'deadLetter';
 
 /** The jobs of a group in one of its topics, with a tab for each state. It asks for its own data. */
 export function Jobs({ answer: page, place, refresh: refreshPage, notify }: ViewProps<'group'>): JSX.Element {
   const { group } = page;
   const { state, cursor } = place.query;
   const topic = shownTopic(page, place);
-  const narrowing = narrowingOf(place);
+  const narrowing = narrowingIn(place);
   const query = { group, topic, state, ...(state !== 'deadLetter' && { cursor, ...narrowing }) };
   const { answer, error, ...feed } = useFeed(
     { page: 'jobs', subject: topic, query, everyMs: REFRESH_MS },
@@ -63,11 +70,7 @@ export function Jobs({ answer: page, place, refresh: refreshPage, notify }: View
   // Until the answer for another tab comes, the earlier one gives only the counts.
   const shown = STATES.find((each) => each === state) ?? answer?.state;
   const isCurrent = shown === answer?.state;
-  // A search ends at its limit of time, often before its first match.
-  useEffect(() => {
-    if (isCurrent && answer?.rows.length === 0 && answer.next !== null && answer.state !== 'deadLetter')
-      changeQuery({ cursor: answer.next });
-  }, [answer]);
+  useSearchSteps(isCurrent && shown !== 'deadLetter' ? answer : null);
   if (answer === null) return h(Pending, { error });
   const isStream = page.pop === null;
   const tabs = h(Tabs, {
@@ -84,7 +87,7 @@ export function Jobs({ answer: page, place, refresh: refreshPage, notify }: View
   };
   const list: JobList = { group, answer, refresh, notify };
   const count = countOf(answer);
-  const isEmpty = count === 0 && answer.rows.length === 0 && Object.keys(narrowing).length === 0;
+  const isEmpty = count === 0 && answer.rows.length === 0 && !isNarrowed(place);
   const isSummed = answer.isReadable && hasErrors(answer.state) && count >= SUMMED_FROM;
   return h(
     Fragment,
@@ -108,7 +111,7 @@ function Pending({ error }: { readonly error: RequestError | null }): JSX.Elemen
 /** The list of the page of dead letters, for the topic whose letters the tab counts. */
 function DeadJobs({ list, place, topic }: ListProps & { readonly topic: string }): JSX.Element {
   const { group, notify } = list;
-  const query = { group, topic, ...lettersQuery(place) };
+  const query = { ...lettersQuery(place), group, topic };
   const { answer, error, ...feed } = useFeed(
     { page: 'deadLetters', subject: `${group} ${topic}`, query, everyMs: REFRESH_MS },
     addressOf([], query),
@@ -170,10 +173,6 @@ function busiestTopic({ topics, queues }: GroupPage): string {
   return queues.rows.find(({ topic }) => topics.includes(topic))?.topic ?? topics[0] ?? '';
 }
 
-function narrowingOf({ query: { key, tag, orderingKey, error, errorKind, worker } }: PageAddress): JobNarrowing {
-  return Object.fromEntries(given({ key, tag, orderingKey, error, errorKind, worker }));
-}
-
 const keyOf = ({ msgId, brokerName, offset }: JobRow): string => `${msgId} ${brokerName} ${offset}`;
 
 interface TabsProps {
@@ -201,7 +200,6 @@ function Tabs({
       error: null,
       errorKind: null,
       worker: null,
-      filter: null,
       replayed: null,
     });
     const kind = count === 0 ? 'secondary' : COUNT_CLASSES[state];
@@ -230,15 +228,6 @@ interface ToolsProps extends ListProps {
 
 function Tools({ list, place, narrowing, isStream }: ToolsProps): JSX.Element | null {
   const { state, isReadable } = list.answer;
-  const field = (name: keyof JobNarrowing, label: string): JSX.Element => h(Filter, { key: name, place, name, label });
-  const fields = [
-    field('key', 'Key'),
-    field('tag', 'Tag'),
-    field('orderingKey', 'Ordering key'),
-    (hasErrors(state) || state === 'inProgress') && field('worker', 'Worker'),
-    hasErrors(state) && field('error', 'Error contains'),
-    h(ChosenEntry, { key: 'errorKind', place, name: 'errorKind' }),
-  ];
   const action = state === 'retrying' && h(RunAllButton, { ...list, narrowing });
   const removal =
     state !== 'inProgress' &&
@@ -248,7 +237,12 @@ function Tools({ list, place, narrowing, isStream }: ToolsProps): JSX.Element | 
     isReadable &&
     h(RemoveAllButton, { ...list, state, narrowing });
   return isReadable || state === 'retrying'
-    ? h('div', { class: 'narrowing' }, isReadable && fields, h('div', { class: 'acts' }, action, removal))
+    ? h(
+        'div',
+        { class: 'narrowing' },
+        isReadable && narrowingFields(place, state),
+        h('div', { class: 'acts' }, action, removal),
+      )
     : null;
 }
 
@@ -278,7 +272,7 @@ function Rows({ list, place, isStream, brokerGroups }: RowsProps): JSX.Element {
 }
 
 function NoRows({ list: { group, answer }, place }: ListProps): JSX.Element {
-  const { topic, state, counts, isReadable, next, allowed } = answer;
+  const { topic, state, counts, isReadable, allowed } = answer;
   if (!isReadable && (state === 'finished' || counts?.[state] !== 0)) {
     const command =
       state === 'finished'
@@ -295,14 +289,7 @@ function NoRows({ list: { group, answer }, place }: ListProps): JSX.Element {
           text: `Their keys, bodies and errors need the permission Sub on ${topic}.`,
         });
   }
-  const isFirst = place.query['cursor'] === undefined;
-  if (next !== null) return h(Empty, { title: 'Searching …' });
-  if (Object.keys(narrowingOf(place)).length > 0)
-    return h(Empty, {
-      title: emptyTitle(answer, isFirst ? 'No job matches' : 'No further job matches'),
-      text: 'Keys, tags and workers must be complete, in the same case.',
-    });
-  return h(Empty, { title: emptyTitle(answer, isFirst ? TABS[state].none : 'There are no further jobs') });
+  return h(EmptyPage, { answer, place, noun: 'job', none: { title: TABS[state].none } });
 }
 
 /** @param name of the setting in the address that has the cursor */
@@ -311,13 +298,6 @@ function Pages({
   place,
   name,
 }: Omit<TabsProps, 'states'> & { readonly name: string }): JSX.Element | null {
-  const { path, query } = place;
-  if (next === null && query[name] === undefined) return null;
-  return h(
-    'div',
-    { class: 'more' },
-    h('span', null, TABS[state].order),
-    query[name] === undefined ? null : h(Link, { path, query: { ...query, [name]: null } }, 'First page'),
-    next === null ? null : h(Link, { path, query: { ...query, [name]: next } }, 'Next page'),
-  );
+  if (next === null && place.query[name] === undefined) return null;
+  return h('div', { class: 'more' }, h('span', null, TABS[state].order), pageLinks(place, next, name));
 }

@@ -12,7 +12,8 @@ import { MessageGroups } from './message-groups.ts';
 
 function useFacts(answer: MessagePage): Facts {
   const { message, bornMs, expiresMs, nowMs, schedule, job } = answer;
-  const { msgId, topic, brokerName, queueId, offset, storedMs, tag, keys, orderingKey, size, dueMs } = message;
+  const { topic, brokerName, queueId, offset } = message.origin ?? message;
+  const { msgId, storedMs, tag, keys, orderingKey, size, dueMs } = message;
   const zone = useTimeFormat().isUtc ? 'UTC' : 'local';
   return [
     ['Id', h('span', { class: 'mono' }, msgId)],

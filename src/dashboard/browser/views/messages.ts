@@ -15,18 +15,20 @@ import { statesOf } from './message-groups.ts';
 /** Consumer groups in a row of the list. The message’s own page has all. */
 const SHOWN_GROUPS = 3;
 
+const shownPlace = (row: MessageRow): MessagePlace => row.origin ?? row;
+
 const COLUMNS: readonly Column<MessageRow>[] = [
   {
     id: 'storedMs',
     title: h(TimeTitle, { text: 'Stored' }),
     cell: (row) => h(Link, { path: ['message'], query: { ...placeOf(row) } }, h(Time, { ms: row.storedMs })),
   },
-  { id: 'topic', title: 'Topic', cell: ({ topic }) => h(NameLink, { page: 'topics', name: topic }) },
+  { id: 'topic', title: 'Topic', cell: (row) => h(NameLink, { page: 'topics', name: shownPlace(row).topic }) },
   {
     id: 'queue',
     isMinor: true,
     title: 'Queue',
-    cell: ({ dueMs, brokerName, queueId }) => (dueMs === null ? h(Name, { text: `${brokerName}/${queueId}` }) : ''),
+    cell: (row) => (row.dueMs === null ? h(Name, { text: `${row.brokerName}/${shownPlace(row).queueId}` }) : ''),
   },
   {
     id: 'dueMs',
@@ -39,7 +41,7 @@ const COLUMNS: readonly Column<MessageRow>[] = [
     title: 'Offset',
     isNumber: true,
     isMinor: true,
-    cell: ({ dueMs, offset }) => (dueMs === null ? formatCount(offset) : ''),
+    cell: (row) => (row.dueMs === null ? formatCount(shownPlace(row).offset) : ''),
   },
   { id: 'keys', title: 'Keys', cell: ({ keys }) => h(Name, { text: keys.join(', ') }) },
   {
@@ -148,7 +150,7 @@ function Nothing({
 
 function whyNothing(query: Readonly<Record<string, string>>): string {
   if (query['key'] !== undefined) {
-    return 'A key must be complete, with the same upper and lower case. A dedupKey is found until its window ends. Retention may have deleted the message, or it was delayed and cancelled.';
+    return 'A key must be complete, with the same upper and lower case. A dedupKey finds its newest message. Retention may have deleted the message, or it was delayed and cancelled.';
   }
   if (query['topic'] !== undefined) return 'They are empty, or have no messages of this time.';
   return 'Retention may have deleted it, or it was delayed and cancelled.';

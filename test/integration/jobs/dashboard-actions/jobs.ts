@@ -17,6 +17,10 @@ const ERRORS = [
   'No customer # in the database of the archive',
   '\nInvalid call of findMany()\nat line #',
   '\nInvalid call of update()\nat line #',
+  'Command failed: convert #.png\nno space left',
+  'Command failed: convert #.png\ncorrupt image',
+  'Request failed with status code 404',
+  'Request failed with status code 503',
 ] as const;
 
 export type Fate = 'finished' | 'retrying' | 'deadLetter';
@@ -45,6 +49,8 @@ export interface Job {
   moves: number;
   /** The last one that got it. */
   worker?: string;
+  /** Where that worker got it. A replay stores it at a new place. */
+  deliveredAt?: { readonly queue: string; readonly offset: number };
 }
 
 export const bodiesOf = (jobs: readonly { readonly body: string }[]): string[] => jobs.map(({ body }) => body).sort();
@@ -72,6 +78,10 @@ export class Jobs {
     for (const topic of this.#reader.topics) await admin.createTopic(topic, { queues: this.#queues });
     await admin.setGroupSettings(GROUP, LATE_RETRIES);
     await this.work();
+  }
+
+  get isStream(): boolean {
+    return this.#reader.isStream;
   }
 
   /** Whether an ordering key can have moved to another broker group. */
@@ -129,7 +139,7 @@ export class Jobs {
   async work(): Promise<Job[]> {
     const { prng } = this.#scene;
     const { topics, isStream, tag = '*' } = this.#reader;
-    const worker = prng.pick(WORKERS);
+    let worker: string = prng.pick(WORKERS);
     const byBody = new Map(this.all.map((job) => [job.body, job]));
     const got: Job[] = [];
     const handler = (message: ReceivedMessage): void => {
@@ -138,6 +148,7 @@ export class Jobs {
       job.deliveries++;
       job.state = job.fate;
       job.worker = worker;
+      job.deliveredAt = { queue: `${message.brokerName}/${message.queueId}`, offset: message.offset };
       job.fate = 'finished';
       if (job.state === 'retrying') throw new Error(job.error);
       if (job.state === 'deadLetter') throw new NonRetryableError(job.error);
@@ -146,7 +157,10 @@ export class Jobs {
     const client = this.#scene.client(worker);
     const subscriptions = topics.map((topic) => ({ topic, filter: tag }));
     const options = { group: GROUP, subscriptions, consumeFromWhere: 'first', handler, onError: () => {} } as const;
-    await (isStream ? client.consumer(options) : client.popConsumer(options)).start();
+    const consumer = isStream ? client.consumer(options) : client.popConsumer(options);
+    // The brokers know the consumer of a stream by a longer name than its client's.
+    if ('member' in consumer) worker = consumer.member;
+    await consumer.start();
     for (let seen = -1; seen < got.length; await this.#scene.sleep(2_000)) seen = got.length;
     await client.close();
     return got;

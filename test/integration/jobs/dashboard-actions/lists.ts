@@ -2,7 +2,7 @@
 
 import { expect } from 'vitest';
 import { LedgerError } from '../../../../src/index.ts';
-import { bodiesOf, type Job, Jobs, KEYS, ORDERING_KEYS, TAGS } from './jobs.ts';
+import { bodiesOf, type Job, Jobs, KEYS, ORDERING_KEYS, TAGS, WORKERS } from './jobs.ts';
 import { type CountedDialog, GROUP, type Row, TOPIC, type View } from './operator.ts';
 import type { Scene } from './scene.ts';
 
@@ -19,18 +19,21 @@ const ACTIONS = [
 type Action = (typeof ACTIONS)[number];
 
 const FATES = ['finished', 'retrying', 'retrying', 'deadLetter', 'deadLetter', 'delayed'] as const;
-const ERROR_TEXTS = ['request failed', 'STATUS code', ' customer ', 'no … archive', 'findMany', 'nothing has this'];
+/** The retries of a stream have no list. */
+const STREAM_FATES = ['finished', 'deadLetter', 'deadLetter', 'delayed'] as const;
+const ERROR_TEXTS = ['request failed', 'STATUS code', ' customer ', 'no … archive', 'findMany', 'no space', '503'];
 const TOPICS = [TOPIC, 'bills'];
 
 export async function actOnList(scene: Scene): Promise<void> {
   const action = scene.prng.pick(ACTIONS);
   const topics = TOPICS.slice(0, scene.prng.between(1, 2));
-  const jobs = new Jobs(scene, { topics, isStream: false });
-  await fill(scene, jobs);
+  const jobs = new Jobs(scene, { topics, isStream: action.state === 'deadLetter' && scene.prng.chance(0.3) });
+  await fill(scene, jobs, action);
   await scene.openPage();
 
   const { dialog, announced } = await announce(scene, jobs, action);
   const counted = new Map(announced.map((job) => [job, { ...job }]));
+  const byAge = action.verb === 'replay' ? await oldestFirst(scene, announced) : [];
   const { report, isRepeated } = await scene.confirm(dialog, changesOf(scene, jobs, announced));
 
   // A job that has run since is not the row that the dialog has counted, even if it has died again.
@@ -40,6 +43,9 @@ export async function actOnList(scene: Scene): Promise<void> {
   const affected = await differences(scene, jobs, topics);
   const wrong = affected.filter(({ job, found }) => !due.includes(job) || found !== action.becomes);
   expect(wrong.map(describe), 'changes that the dialog did not announce').toEqual([]);
+  const replayed = new Set(affected.map(({ job }) => job));
+  const stillDue = byAge.filter((job) => due.includes(job));
+  expect(overtaking(stillDue, replayed), 'replayed before an older letter of their ordering key').toEqual([]);
   if (report === null) return;
 
   // A job that has moved since may stay. The notice says how many had changed, from the reported number.
@@ -49,6 +55,32 @@ export async function actOnList(scene: Scene): Promise<void> {
   if (report.isComplete && report.isExact && !isRepeated)
     expect(report.count, 'the reported number').toBe(affected.length);
 }
+
+/** The jobs in the order in which they became dead letters. */
+async function oldestFirst({ app, missing }: Scene, jobs: readonly Job[]): Promise<Job[]> {
+  if (missing !== null) return [];
+  const byBody = new Map(jobs.map((job) => [job.body, job]));
+  const letters = await Array.fromAsync(app.admin().deadLetters(GROUP));
+  return letters
+    .filter(({ replays }) => replays === 0)
+    .sort((a, b) => a.deadTimeMs - b.deadTimeMs)
+    .flatMap(({ message }) => byBody.get(message.text()) ?? []);
+}
+
+/** The bodies of the replayed jobs whose predecessor with the same ordering key is still dead, or lies behind them. */
+function overtaking(byAge: readonly Job[], replayed: ReadonlySet<Job>): string[] {
+  const isBefore = ({ deliveredAt: one }: Job, { deliveredAt: other }: Job): boolean =>
+    one !== undefined && other !== undefined && one.queue === other.queue && one.offset < other.offset;
+  return [...Map.groupBy(byAge, ({ orderingKey }) => orderingKey).values()].flatMap((line) =>
+    line.flatMap((job, at) => {
+      const ahead = line[at - 1];
+      const hasOvertaken = ahead !== undefined && replayed.has(job) && (!replayed.has(ahead) || isBefore(job, ahead));
+      return hasOvertaken ? job.body : [];
+    }),
+  );
+}
+
+const fatesOf = ({ isStream }: Jobs) => (isStream ? STREAM_FATES : FATES);
 
 interface Announcement {
   readonly dialog: CountedDialog | null;
@@ -81,11 +113,15 @@ async function announce(scene: Scene, jobs: Jobs, action: Action): Promise<Annou
 }
 
 /** Jobs in each state. Some have died twice, and some were retried with success. */
-async function fill(scene: Scene, jobs: Jobs): Promise<void> {
+async function fill(scene: Scene, jobs: Jobs, { state }: Action): Promise<void> {
   const { prng } = scene;
+  const fates = fatesOf(jobs);
   await jobs.create();
-  // The large ones need several pages and steps.
-  await jobs.send(prng.chance(0.05) ? 900 : prng.between(20, 70), FATES);
+  // The large ones need several pages and steps, and over 1,000 dead letters need several requests.
+  const isLarge = prng.chance(state === 'deadLetter' ? 0.15 : 0.05);
+  scene.note('is large', isLarge);
+  if (isLarge && state === 'deadLetter') await jobs.send(1_650, ['deadLetter']);
+  else await jobs.send(isLarge ? 900 : prng.between(20, 70), fates);
   await jobs.work();
   if (prng.chance(0.4)) await jobs.addQueues();
 
@@ -93,9 +129,9 @@ async function fill(scene: Scene, jobs: Jobs): Promise<void> {
     job.fate = prng.pick(['finished', 'deadLetter']);
     await startAgain(scene, job);
   }
-  await jobs.send(prng.between(0, 20), FATES);
+  await jobs.send(prng.between(0, 20), fates);
   await jobs.work();
-  await jobs.send(prng.between(5, 30), FATES);
+  await jobs.send(prng.between(5, 30), fates);
 }
 
 /** As another operator would. */
@@ -124,11 +160,13 @@ async function select(scene: Scene, jobs: Jobs, { state }: Action): Promise<Sele
   const { prng } = scene;
   const all = jobs.all.filter((job) => job.state === state && job.topic === TOPIC);
   const hasErrors = state === 'retrying' || state === 'deadLetter';
-  const whole = { view: { state, filter: {} }, selected: all };
+  const whole: Selection = { view: { state, filter: {} }, selected: all };
   const { view, selected } = hasErrors && prng.chance(0.6) ? await clickEntry(scene, whole) : whole;
   if (prng.chance(view === whole.view ? 0.3 : 0.75)) return { view, selected };
 
-  const { filter, isMatch } = prng.pick(state === 'deadLetter' ? letterFilters(scene) : jobFilters(scene, hasErrors));
+  const filters = hasErrors && prng.chance(0.6) ? failureFilters(scene, all) : nameFilters(scene);
+  // A click has filled its own field.
+  const { filter, isMatch } = prng.pick(filters.filter((each) => !(each.filter.worker && view.filter.worker)));
   return { view: { state, filter: { ...view.filter, ...filter } }, selected: selected.filter(isMatch) };
 }
 
@@ -173,27 +211,28 @@ interface Typed {
 const contains = (text: string, typed: string): boolean =>
   new RegExp(typed.trim().replaceAll(' … ', '.*'), 'is').test(text);
 
-function jobFilters({ prng }: Scene, hasErrors: boolean): Typed[] {
+function nameFilters({ prng }: Scene): Typed[] {
   const key = prng.pick(KEYS);
   const tag = prng.pick(TAGS);
   const orderingKey = prng.pick(ORDERING_KEYS);
-  const error = prng.pick(ERROR_TEXTS);
-  const filters: Typed[] = [
+  return [
     { filter: { key: ` ${key} ` }, isMatch: (job) => job.key === key },
     { filter: { tag }, isMatch: (job) => job.tag === tag },
     { filter: { orderingKey }, isMatch: (job) => job.orderingKey === orderingKey },
     { filter: { tag, key }, isMatch: (job) => job.tag === tag && job.key === key },
+    { filter: { orderingKey: ' ' }, isMatch: () => true },
   ];
-  return hasErrors ? [...filters, { filter: { error }, isMatch: (job) => contains(job.error, error) }] : filters;
 }
 
-/** Dead letters have one field for all their texts. */
-function letterFilters({ prng }: Scene): Typed[] {
-  return [ERROR_TEXTS, KEYS, ORDERING_KEYS, ['eu-west']].map((texts) => {
-    const text = prng.pick(texts);
-    const isMatch = (job: Job) => [job.error, job.key, job.orderingKey, job.tag].some((each) => contains(each, text));
-    return { filter: { text }, isMatch };
-  });
+function failureFilters({ prng }: Scene, listed: readonly Job[]): Typed[] {
+  const worker = prng.pick([...WORKERS, ...new Set(listed.flatMap((job) => job.worker ?? []))]);
+  // A typed number, such as 503, can also be a part of an id, which the list does not even show.
+  const partOfId = listed.length === 0 ? [] : [prng.pick(listed).msgId.slice(-4)];
+  const errors = [prng.pick(ERROR_TEXTS), ...partOfId];
+  return [
+    { filter: { worker }, isMatch: (job) => job.worker === worker },
+    ...errors.map((error): Typed => ({ filter: { error }, isMatch: (job) => contains(job.error, error) })),
+  ];
 }
 
 async function open(
@@ -212,9 +251,9 @@ async function open(
 function changesOf(scene: Scene, jobs: Jobs, announced: readonly Job[]): Record<string, () => Promise<unknown>> {
   const some = scene.prng.shuffle(announced).slice(0, 2);
   const arrive = async (): Promise<void> => {
-    await jobs.send(30, FATES);
+    await jobs.send(30, fatesOf(jobs));
     await jobs.work();
-    await jobs.send(10, FATES);
+    await jobs.send(10, fatesOf(jobs));
   };
   const runSome = async (): Promise<void> => {
     for (const job of some) {
@@ -224,7 +263,7 @@ function changesOf(scene: Scene, jobs: Jobs, announced: readonly Job[]): Record<
     await jobs.work();
   };
   return {
-    'jobs arrive': () => jobs.send(20, FATES),
+    'jobs arrive': () => jobs.send(20, fatesOf(jobs)),
     'jobs arrive and fail': arrive,
     'listed jobs are run': runSome,
     'listed jobs are run, and others fail': () => runSome().then(arrive),
@@ -248,16 +287,18 @@ async function differences(scene: Scene, jobs: Jobs, topics: readonly string[]):
   const known = new Map(jobs.all.map((job) => [job, job.state]));
   for (const job of jobs.all) job.fate = 'finished';
   const places = (await jobs.work()).map(({ body }) => ({ body, state: 'waiting' }));
+  const states = jobs.isStream
+    ? (['delayed', 'deadLetter'] as const)
+    : (['retrying', 'delayed', 'deadLetter'] as const);
   for (const topic of topics)
-    for (const state of ['retrying', 'delayed', 'deadLetter'] as const)
+    for (const state of states)
       for await (const { bodyStart } of scene.app.jobs(topic, { group: GROUP }).listAll({ state }))
         places.push({ body: Buffer.from(bodyStart).toString(), state });
 
   const byBody = Map.groupBy(places, ({ body }) => body);
   return [...known].flatMap(([job, state]) => {
     const ended = state === 'finished' ? state : 'removed';
-    const states = byBody.get(job.body)?.map((place) => place.state) ?? [ended];
-    const found = states.join(' and ');
+    const found = (byBody.get(job.body)?.map((place) => place.state) ?? [ended]).join(' and ');
     return found === state ? [] : { job, known: state, found };
   });
 }

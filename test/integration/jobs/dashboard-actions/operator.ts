@@ -6,7 +6,6 @@ import type {
   ActionName,
   Actions,
   DeadLetterChoice,
-  DeadLetterFilter,
   JobNarrowing,
   JobPlace,
   RemovalResult,
@@ -19,6 +18,7 @@ import type { PageName, Pages } from '../../../../src/dashboard/api/pages.ts';
 import { clusterOf } from '../../../../src/dashboard/cluster.ts';
 import { Refusal } from '../../../../src/dashboard/refusal.ts';
 import { type Sources, sourcesOf } from '../../../../src/dashboard/sources.ts';
+import { narrowingOf } from '../../../../src/dashboard/texts/narrowing.ts';
 import { LedgerError } from '../../../../src/protocol/errors.ts';
 import type { RemovableState } from '../../../../src/protocol/operations/job-lists.ts';
 import { query } from '../../../unit/dashboard/fake-cluster.ts';
@@ -31,7 +31,7 @@ const QUEUE = { group: GROUP, topic: TOPIC } as const;
 /** A tab of the job queue, with its filters. */
 export interface View {
   readonly state: 'waiting' | 'retrying' | 'delayed' | 'deadLetter';
-  readonly filter: JobNarrowing & Pick<DeadLetterFilter, 'text'>;
+  readonly filter: JobNarrowing;
 }
 
 export interface Row {
@@ -85,6 +85,8 @@ interface MoveDialog extends Dialog<MoveReport>, Pick<ResetPreview, 'skips' | 'r
 
 type Post = <A extends ActionName>(act: A, request: Actions[A]['request']) => Promise<Actions[A]['answer']>;
 
+/** Rows in one request. */
+const PIECE = 1_000;
 const DONE: Report = { count: 1, isComplete: true, isExact: true };
 
 /** A person at the page. A method that opens a dialog returns null if the dialog shows an error. */
@@ -111,21 +113,22 @@ export class Operator {
     return { errors: errors.map(entry('errorKind')), workers: workers.map(entry('worker')) };
   }
 
-  /** All pages of a list, without the dead letters that it shows as replayed. */
-  async list({ state, filter: { text = '', ...narrowing } }: View): Promise<{ rows: Row[]; isComplete: boolean }> {
+  /** All pages of a list. It leaves out replayed dead letters, as it does by default. */
+  async list({ state, filter }: View): Promise<{ rows: Row[]; isComplete: boolean }> {
     const rows: Row[] = [];
     for (let from = {}; ;) {
-      const fields = { ...QUEUE, state, filter: text, ...narrowing, ...from };
+      const fields = { ...QUEUE, state, ...filter, notReplayed: 'true', ...from };
       const page = await this.#page(state === 'deadLetter' ? 'deadLetters' : 'jobs', fields);
-      for (const row of page.rows) if (!('replays' in row) || row.replays === 0) rows.push(rowOf(row));
+      rows.push(...page.rows.map(rowOf));
       const isComplete = page.failed.length === 0;
       if (page.next === null || (!isComplete && page.rows.length === 0)) return { rows, isComplete };
       from = { cursor: page.next };
     }
   }
 
-  removeJobs({ state, filter: narrowing }: View): Promise<CountedDialog | null> {
-    const list = { ...QUEUE, state: state as RemovableState };
+  removeJobs(view: View): Promise<CountedDialog | null> {
+    const list = { ...QUEUE, state: view.state as RemovableState };
+    const narrowing = narrowingIn(view);
     return this.#bulk(
       async () => (await this.#search('previewRemove', { ...list, narrowing })).flatMap(({ jobs }) => jobs),
       async (jobs, post) => bulkReport(await post('removeJobs', { ...list, jobs })),
@@ -133,7 +136,7 @@ export class Operator {
   }
 
   removeLetters(view: View, ticked: readonly Row[] | null): Promise<CountedDialog | null> {
-    const request = { group: GROUP, filter: { ...view.filter, topic: TOPIC } };
+    const request = { group: GROUP, filter: { ...narrowingIn(view), topic: TOPIC, notReplayed: true } };
     const search = async () => (await this.#search('previewRemoveDead', request)).flatMap(({ letters }) => letters);
     return this.#bulk(
       async () => (ticked === null ? search() : lettersOf(ticked)),
@@ -141,7 +144,8 @@ export class Operator {
     );
   }
 
-  runRetries({ filter: narrowing }: View): Promise<CountedDialog | null> {
+  runRetries(view: View): Promise<CountedDialog | null> {
+    const narrowing = narrowingIn(view);
     return this.#bulk(
       async () => (await this.#search('previewRun', { ...QUEUE, narrowing })).flatMap(({ places }) => places),
       async (only, post) => {
@@ -152,15 +156,16 @@ export class Operator {
   }
 
   async replay(view: View, ticked: readonly Row[] | null): Promise<CountedDialog | null> {
-    const filter = { ...view.filter, topic: TOPIC, notReplayed: true };
+    const filter = { ...narrowingIn(view), topic: TOPIC, notReplayed: true };
     const request = { group: GROUP, retry: true, ...(ticked === null ? { filter } : { letters: lettersOf(ticked) }) };
-    const plan = await this.#shown(() => this.#act('previewReplay', request));
-    if (plan === null) return null;
+    const steps = await this.#shown(() => this.#search('previewReplay', request));
+    if (steps === null) return null;
 
+    const refusals = steps.flatMap(({ refused }) => refused);
     const excludes = ({ letter }: Row): boolean =>
-      plan.refused.some(({ brokerName, offset }) => brokerName === letter?.brokerName && offset === letter.offset);
+      refusals.some(({ brokerName, offset }) => brokerName === letter?.brokerName && offset === letter.offset);
     const dialog = await this.#bulk(
-      async () => plan.letters,
+      async () => steps.flatMap(({ letters }) => letters),
       async (letters, post) => {
         const { replayed, refused } = await post('replay', { group: GROUP, letters, ownGroupOnly: true, retry: true });
         return { count: replayed.length, isComplete: refused.length === 0, isExact: true };
@@ -212,14 +217,21 @@ export class Operator {
     return { count: moved, isComplete: kept.length + failed.length === 0, isExact: true, undo };
   }
 
-  /** The dialog finds its rows first. Without any, its button is disabled. */
+  /** The dialog finds its rows first, and sends them in pieces. Here, the first incomplete piece is the last. */
   #bulk<T>(
     find: () => Promise<readonly T[]>,
     act: (found: readonly T[], post: Post) => Promise<Report>,
   ): Promise<CountedDialog | null> {
     return this.#shown(async () => {
       const found = await find();
-      const dialog = this.#dialog(async (post) => (found.length === 0 ? { ...DONE, count: 0 } : act(found, post)));
+      const dialog = this.#dialog(async (post) => {
+        let sum = { ...DONE, count: 0 };
+        for (let at = 0; at < found.length && sum.isComplete; at += PIECE) {
+          const { count, isComplete, isExact } = await act(found.slice(at, at + PIECE), post);
+          sum = { count: sum.count + count, isComplete, isExact: sum.isExact && isExact };
+        }
+        return sum;
+      });
       return { count: found.length, ...dialog };
     });
   }
@@ -233,7 +245,7 @@ export class Operator {
     return { press: () => this.#shown(() => press((act, request) => this.#act(act, { ...request, requestId }))) };
   }
 
-  async #search<A extends 'previewRemove' | 'previewRemoveDead' | 'previewRun'>(
+  async #search<A extends 'previewRemove' | 'previewRemoveDead' | 'previewReplay' | 'previewRun'>(
     act: A,
     request: Actions[A]['request'],
   ): Promise<Actions[A]['answer'][]> {
@@ -264,6 +276,8 @@ export class Operator {
 }
 
 const asJson = (value: unknown): unknown => JSON.parse(JSON.stringify(value));
+
+const narrowingIn = ({ filter }: View): JobNarrowing => narrowingOf((name) => filter[name]);
 
 const lettersOf = (rows: readonly Row[]): DeadLetterChoice[] => rows.flatMap(({ letter }) => letter ?? []);
 

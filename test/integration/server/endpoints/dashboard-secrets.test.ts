@@ -99,7 +99,7 @@ async function expectCountsOnly(payroll: Payroll, read: (path: string) => Promis
   const counts = Object.fromEntries(LISTED_STATES.map((state) => [state, 1]));
   expect(JSON.parse(await read(`jobs?${QUEUE}`))).toMatchObject({ counts, isReadable: false, rows: [] });
   // A search must not tell which texts exist.
-  for (const path of ['messages?key=secret-key', 'deadLetters?group=payroll&filter=secret'])
+  for (const path of ['messages?key=secret-key', 'deadLetters?group=payroll&error=secret'])
     expect(JSON.parse(await read(path)).rows ?? [], path).toEqual([]);
 }
 
