@@ -24,11 +24,20 @@ interface Watched {
 export class LeaderWatch {
   readonly #core: ClientCore;
   readonly #onSilent: (brokerName: string, silentMs: number) => void;
+  readonly #onFound: (brokerName: string) => void;
   /** By broker group. */
   readonly #watched = new Map<string, Watched>();
 
-  /** @param onSilent called once, until a leader of that broker group is connected again */
-  constructor(core: ClientCore, onSilent: (brokerName: string, silentMs: number) => void) {
+  /**
+   * @param onSilent called once, until a leader of that broker group is connected again
+   * @param onFound called when another leader is connected, or the same one again
+   */
+  constructor(
+    core: ClientCore,
+    onSilent: (brokerName: string, silentMs: number) => void,
+    onFound: (brokerName: string) => void,
+  ) {
+    this.#onFound = onFound;
     this.#core = core;
     this.#onSilent = onSilent;
   }
@@ -47,6 +56,7 @@ export class LeaderWatch {
       if (link?.ready) {
         watched?.timer?.clear();
         this.#watched.set(brokerName, { link, timer: null });
+        if (watched !== undefined && (watched.link !== link || watched.timer !== null)) this.#onFound(brokerName);
       } else if (watched !== undefined) watched.timer ??= this.#awaitLeader(brokerName, watched.link.downMs);
     }
   }

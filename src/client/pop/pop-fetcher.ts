@@ -80,7 +80,12 @@ export class PopFetcher {
     this.#settings = settings;
     this.#handlers = handlers;
     this.#ports = ports;
-    this.#leaders = new LeaderWatch(core, (brokerName, silentMs) => this.#reportSilence(brokerName, silentMs));
+    this.#leaders = new LeaderWatch(
+      core,
+      (brokerName, silentMs) => this.#reportSilence(brokerName, silentMs),
+      // Only a renewal tells a new leader who has a job, and so whom to tell of its removal.
+      (brokerName) => void handlers.renewNow(handlers.jobsFrom(brokerName)),
+    );
     handlers.onRoom = () => this.wake();
   }
 

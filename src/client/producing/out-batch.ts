@@ -46,6 +46,8 @@ export class PendingMessage implements BatchMessage, CopiedBody {
   reject: Reject | null = null;
   callback: SendCallback | null = null;
   trace: SendTrace | null = null;
+  /** As beginFollowUp() returns it. */
+  endFollowUp: (() => void) | null = null;
 
   constructor(
     body: Uint8Array,
@@ -248,6 +250,7 @@ export class OutBatch {
         message.dedupKey === undefined ? place : Object.assign(place, { duplicate: baseOffset === DROPPED });
       if (this.holders?.[i]) Object.assign(result, { duplicateOf: this.holders[i] });
       if (message.trace !== null) message.trace.stored(result);
+      message.endFollowUp?.();
       if (message.resolve !== null) message.resolve(result);
       else if (message.callback !== null) callBack(message.callback, null, result, thrown);
     }
@@ -256,6 +259,7 @@ export class OutBatch {
   reject(error: LedgerError, thrown: (error: unknown) => void): void {
     for (const message of this.messages) {
       message.trace?.failed(error);
+      message.endFollowUp?.();
       if (message.reject !== null) message.reject(error);
       else if (message.callback !== null) callBack(message.callback, error, null, thrown);
     }

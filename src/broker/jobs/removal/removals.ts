@@ -1,11 +1,14 @@
 import { type ErrorCode, errorCodeOf, LedgerError } from '../../../protocol/errors.ts';
 import type { RemovableState } from '../../../protocol/operations/job-lists.ts';
+import { isUnfinished } from '../../../protocol/operations/jobs.ts';
 import { MAX_CANCELLABLE_MESSAGES, StateLimits } from '../../limits.ts';
 import { placeOf } from '../../pop/state/pop-queue.ts';
-import type { PendingCommands, Proposed } from '../../proposals/pending-commands.ts';
+import { type Asked, askedIn, type PendingCommands, type Proposed } from '../../proposals/pending-commands.ts';
 import { refusalError } from '../../refusals/causes.ts';
+import type { Session } from '../../session.ts';
 import type { PlainCommand } from '../../state/commands.ts';
 import type { BrokerStateMachine } from '../../state/state-machine.ts';
+import type { JobStates, State } from '../job-state.ts';
 import type { Candidate, Scope } from '../lists/candidates.ts';
 import type { Run } from '../state/commands.ts';
 import type { EarlierCopies } from './earlier-copies.ts';
@@ -28,12 +31,14 @@ export interface Removed {
 export class Removals {
   readonly #scope: Scope;
   readonly #commands: PendingCommands;
+  readonly #asked: Asked;
   #removed = 0;
   #hasMetDelivered = false;
 
-  constructor(scope: Scope, commands: PendingCommands) {
+  constructor(scope: Scope, commands: PendingCommands, session: Session) {
     this.#scope = scope;
     this.#commands = commands;
+    this.#asked = askedIn(session);
   }
 
   /**
@@ -44,7 +49,7 @@ export class Removals {
     const { relocated } = this.#scope.context.state;
     const { changes } = relocated;
     // A repeated request would not find a removed job again, so its copies go first.
-    await copies.remove();
+    await copies.remove(this.#asked);
 
     for (let at = 0; at < jobs.length; at += PER_ENTRY) {
       const piece = jobs.slice(at, at + PER_ENTRY);
@@ -53,6 +58,31 @@ export class Removals {
       else await this.#skip(piece);
     }
     return { removed: this.#removed, mayHaveMissed: this.#hasMetDelivered && relocated.changes !== changes };
+  }
+
+  /** For jobs in their queues, whether they run or not. @returns the number of removed jobs @throws as of() */
+  async byForce(jobs: readonly Candidate[], copies: EarlierCopies, states: JobStates): Promise<number> {
+    const stateOf = ({ queue, offset }: Candidate): State => states.inQueue(this.#scope.group, queue, offset as number);
+    await copies.remove(this.#asked);
+
+    for (let at = 0; at < jobs.length; at += PER_ENTRY) {
+      const piece = jobs.slice(at, at + PER_ENTRY);
+      // Runs of offsets take far less log than single revocations, but pass over the jobs that workers have.
+      await this.#skip(piece.filter((job) => stateOf(job).state !== 'inProgress'));
+      await this.#revoke(piece.filter((job) => isUnfinished(stateOf(job))));
+    }
+    return this.#removed;
+  }
+
+  async #revoke(jobs: readonly Candidate[]): Promise<void> {
+    const { context, group, topic } = this.#scope;
+    const commands = jobs.map(
+      ({ queue, offset }): PlainCommand => ({ type: 'popRevoke', ...placeOf(group, queue), offset: offset as number }),
+    );
+    for (const { error } of await this.#propose(commands)) {
+      if (error === null) this.#removed++;
+      else if (error !== 'MESSAGE_NOT_FOUND') throw this.#refusal(error, tooManyRemoved(context.state, topic.name));
+    }
   }
 
   async #skip(jobs: readonly Candidate[]): Promise<void> {
@@ -101,7 +131,7 @@ export class Removals {
             command,
             done: (error, results) => resolve({ error, results }),
             references: [],
-            asked: { key: null },
+            asked: this.#asked,
           }),
         ),
     );

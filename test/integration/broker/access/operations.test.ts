@@ -75,6 +75,8 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
   jobRetriesRun: [['Pub Topic:t', 'Sub Group:g']],
   jobRemoveAll: [['Pub Topic:t', 'Sub Group:g']],
   jobRemoveListed: [['Pub Topic:t', 'Sub Group:g']],
+  jobRevokeAll: [['Pub Topic:t', 'Sub Group:g']],
+  jobsStopped: SUB_BOTH,
   pull: SUB_BOTH,
   offsetCommit: OFFSET_ACTIONS.map((action) => ['Sub Group:g', `${action} Topic:t`]),
   offsetFetch: [['Sub Group:g']],

@@ -136,6 +136,8 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
   [Op.jobRetriesRun]: 'repeatable',
   [Op.jobRemoveAll]: 'repeatable',
   [Op.jobRemoveListed]: 'repeatable',
+  [Op.jobRevokeAll]: 'repeatable',
+  [Op.jobsStopped]: 'reads',
   [Op.jobRun]: {
     prepare: (broker, session) =>
       void broker.sent(session, 'T', 0, delayed({ delayMs: 60_000 }, { idHigh: ID_HIGH, idLow: 7 })),
