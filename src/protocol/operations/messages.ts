@@ -40,7 +40,14 @@ export type MessageGetResponse = Value<typeof messageGetResponse>;
 export const messageGet = operation(37, {
   needs: 'handler',
   answeredBy: 'currentLeader',
-  request: map({ id: name, topic: name, queueId: u16, offset: messageOffset }),
+  request: map({
+    id: name,
+    topic: name,
+    queueId: u16,
+    offset: messageOffset,
+    /** With an id: only a message in `topic` that this consumer group gets. Replays of dead letters share their ids. */
+    group: optional(name),
+  }),
   response: messageGetResponse,
 });
 
