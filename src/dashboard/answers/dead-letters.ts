@@ -9,6 +9,7 @@ import { letterTest, newestLetters } from '../search/find-dead-letters.ts';
 import { ReadableTopics } from '../search/readable-topics.ts';
 import { answerOf, type Sources } from '../sources.ts';
 import { narrowingOf } from '../texts/narrowing.ts';
+import { historyFor } from './job-history.ts';
 
 const MAX_GROUPS = 500;
 const MAX_REASON = 500;
@@ -61,7 +62,15 @@ export async function deadLetterPage(sources: Sources, query: Query): Promise<De
   const letter = await sources.cluster.admin.deadLetters(group).get(place);
   const { reason, origin, message } = letter;
   await new ReadableTopics(sources).check(origin.topic);
-  return { ...answerOf(sources, []), group, letter: rowOf(letter), reason, origin, content: contentOf(message) };
+  return {
+    ...answerOf(sources, []),
+    group,
+    letter: rowOf(letter),
+    reason,
+    ...(await historyFor(sources, group, origin.topic, letter.msgId)),
+    origin,
+    content: contentOf(message),
+  };
 }
 
 function filterIn(query: Query): DeadLetterFilter {

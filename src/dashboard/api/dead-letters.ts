@@ -1,6 +1,6 @@
 import type { DeadLetterAddress, DeadLetterFilter, MessagePlace } from './actions.ts';
 import type { PageBase } from './common.ts';
-import type { BodyStart, MessageContent } from './messages.ts';
+import type { BodyStart, MessageContent, ShownHistory } from './messages.ts';
 
 export interface DeadLetterRow extends DeadLetterAddress {
   /** null: the body is damaged, or the viewer may not read the topic. */
@@ -44,6 +44,8 @@ export interface DeadLetterPage extends PageBase {
   readonly letter: DeadLetterRow;
   /** The complete reason. */
   readonly reason: string | null;
+  /** Of its job. Missing for a stream, or if the brokers cannot tell it. */
+  readonly history?: ShownHistory;
   readonly origin: MessagePlace;
   readonly content: MessageContent;
 }

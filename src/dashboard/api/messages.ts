@@ -1,5 +1,5 @@
 import type { JobState } from '../../client/results/job-state.ts';
-import type { JobFailure } from '../../protocol/operations/jobs.ts';
+import type { EventRow } from '../../protocol/operations/job-events.ts';
 import type { MessagePlace } from './actions.ts';
 import type { PageBase } from './common.ts';
 
@@ -85,6 +85,13 @@ export interface MessageContent {
   readonly properties: Readonly<Record<string, string>>;
 }
 
+/** The events of a job, oldest first. Workers, errors, stacks and lines are users' text: show them as text. */
+export interface ShownHistory {
+  readonly events: readonly EventRow[];
+  /** false: earlier events are missing. */
+  readonly isComplete: boolean;
+}
+
 export interface MessagePage extends PageBase {
   readonly message: MessageRow;
   /** false: further consumer groups may read its topic. */
@@ -94,8 +101,8 @@ export interface MessagePage extends PageBase {
    * release.
    */
   readonly jobs?: { readonly groups: readonly JobState[]; readonly hasMore: boolean };
-  /** Set if it is a job: its queue, and its attempts that ended in a retry, newest first. */
-  readonly job?: { readonly group: string; readonly failures: readonly JobFailure[] };
+  /** Set if it is a job: its queue, and its history if the brokers can tell it. */
+  readonly job?: { readonly group: string; readonly history?: ShownHistory };
   /** A replay has stored the job again. Its state goes by its id, and so may be that of the newer copy. */
   readonly newerCopy?: MessagePlace;
   readonly bornMs: number;

@@ -205,6 +205,28 @@ button.fold[aria-expanded="true"]::before { rotate: 90deg; }
 }
 `;
 
+/** The history of a job. An item has its time, and its text behind a line with a mark. */
+const TIMELINE = `
+.timeline { display: grid; grid-template-columns: max-content minmax(0, 1fr); margin: 0; padding: 8px 16px; border-top: 1px solid var(--line); list-style: none; }
+.timeline li { display: grid; grid-column: 1 / -1; grid-template-columns: subgrid; gap: 16px; }
+.timeline li > span { padding: 4px 0; color: var(--secondary); text-align: right; }
+.timeline li > div { position: relative; padding: 4px 0 4px 16px; border-left: 2px solid var(--line); }
+.timeline li:not(.line) > div::before { content: ""; position: absolute; top: 9px; left: -6px; width: 10px; height: 10px; border-radius: 50%; background: var(--control); }
+.timeline li:is(.good, .warning, .bad) > div::before { background: currentColor; }
+.timeline li.line > * { padding-top: 0; padding-bottom: 0; }
+.timeline strong { display: inline-block; font-weight: 600; }
+.timeline strong::first-letter { text-transform: uppercase; }
+.timeline pre { color: var(--text); white-space: pre-wrap; overflow-wrap: anywhere; unicode-bidi: isolate; }
+.timeline summary { width: fit-content; padding: 2px 0; color: var(--accent); cursor: pointer; }
+.panel .timeline pre.body { margin-top: 4px; padding: 8px; border-width: 1px; border-radius: 4px; }
+@media (max-width: 700px) {
+  .timeline { grid-template-columns: fit-content(11ch) minmax(0, 1fr); padding: 8px 12px; }
+  .timeline li { gap: 12px; }
+  .timeline li > span { font-size: 13px; }
+  .timeline li > div { padding-left: 12px; }
+}
+`;
+
 /** A table on a narrow screen. Of its headings, only those that sort are left. */
 const CARDS = `
 .cards, .cards :is(thead, tbody) { display: block; }
@@ -335,4 +357,4 @@ dl.facts dd { overflow-wrap: anywhere; }
 @media (prefers-reduced-motion: no-preference) { nav a, button { transition: color .1s, border-color .1s; } }
 `;
 
-export const STYLES = COLOURS + BASE + FRAME + TABLES + PARTS + JOBS + CARDS;
+export const STYLES = COLOURS + BASE + FRAME + TABLES + PARTS + JOBS + TIMELINE + CARDS;

@@ -1,3 +1,4 @@
+import type { JobHistory } from '../../../src/client/admin/job-history.ts';
 import type { Actions } from '../../../src/dashboard/api/actions.ts';
 import type { PageBase, Plot, Rows } from '../../../src/dashboard/api/common.ts';
 import type { DeadLetterRow } from '../../../src/dashboard/api/dead-letters.ts';
@@ -178,6 +179,33 @@ const JOBS: readonly JobState[] = [
   { group: 'shipping', state: 'finished' },
   { group: 'webhooks', state: 'retrying', attempts: 3, dueAtMs: NOW + MINUTE },
 ];
+
+const STACK = `    at priceOf (file:///srv/app/${LONG}/billing.js:12:7)\ncaused by\n    at connect (${HOSTILE})`;
+
+export const HISTORY: JobHistory = {
+  isComplete: true,
+  events: [
+    { type: 'added', timeMs: NOW - 1_500 * MINUTE, dueAtMs: NOW - 9 * MINUTE },
+    { type: 'started', timeMs: NOW - 9 * MINUTE, attempt: 1, consumer: 'web-1@7' },
+    { type: 'log', timeMs: NOW - 9 * MINUTE, attempt: 1, text: 'charging order 4711' },
+    { type: 'log', timeMs: NOW - 9 * MINUTE, attempt: 1, text: HOSTILE },
+    {
+      type: 'failed',
+      timeMs: NOW - 9 * MINUTE + 420,
+      attempt: 1,
+      durationMs: 420,
+      consumer: 'web-1@7',
+      dueAtMs: NOW + MINUTE,
+      reason: 'Error: status 503; caused by Error: connection refused',
+      stack: STACK,
+    },
+    { type: 'hastened', timeMs: NOW - 8 * MINUTE, by: 'ann' },
+    { type: 'started', timeMs: NOW - 8 * MINUTE, attempt: 2, consumer: LONG },
+    { type: 'lost', timeMs: NOW - 7 * MINUTE, attempt: 2, durationMs: MINUTE },
+    { type: 'started', timeMs: NOW - 7 * MINUTE, attempt: 3, consumer: HOSTILE },
+    { type: 'deadLetter', timeMs: NOW - 7 * MINUTE, attempt: 3, durationMs: 12, reason: HOSTILE, stack: STACK },
+  ],
+};
 
 const CONTENT: MessageContent = {
   text: BODY,
@@ -558,6 +586,7 @@ export const ANSWERS: Pages = {
     group: 'billing',
     letter: DEAD_LETTERS[1] as DeadLetterRow,
     reason: `TypeError: Cannot read properties of undefined (reading 'price')\n    at priceOf (billing.js:12:7)\n${HOSTILE}`,
+    history: HISTORY,
     origin: { topic: 'orders', brokerName: 'a', queueId: 3, offset: 640 },
     content: CONTENT,
   },

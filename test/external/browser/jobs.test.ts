@@ -153,7 +153,10 @@ test('the failing host is found among 10,000 retries, and only its jobs are run,
   await page.goto(`${origin}/#/messages?key=order-4005`);
   await page.getByRole('rowheader').getByRole('link').click();
   await page.getByText('after 1 attempt,').waitFor();
-  expect(await page.getByRole('cell', { name: 'shop5.example' }).count()).toBe(1);
+  const failure = page.getByRole('region', { name: 'History' }).getByRole('listitem').filter({ hasText: 'failed' });
+  expect(await failure.innerText()).toMatch(/\d\d:\d\d:\d\d.*Attempt 1 failed.*on web-[12].*shop5\.example/s);
+  await failure.getByText('Stack').click();
+  await failure.getByText(/at .*deliver .*jobs\.test\.ts/).waitFor();
 });
 
 test('a delayed job is run early, and all other retries at once', PATIENT, async () => {
@@ -180,6 +183,9 @@ test('a delayed job is run early, and all other retries at once', PATIENT, async
     .getByRole('link')
     .click();
   await page.getByRole('button', { name: 'Edit and replay…' }).waitFor();
+  expect(await page.getByRole('region', { name: 'History' }).innerText()).toMatch(
+    /Attempt 1 started.*failed for good.*on web-[12].*410 Gone/s,
+  );
 });
 
 test('the finished jobs come newest first over all queues, and a dead letter is not among them', PATIENT, async () => {

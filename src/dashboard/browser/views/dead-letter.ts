@@ -7,9 +7,10 @@ import { type Facts, FactsAndContent, Preformatted } from '../content.ts';
 import { Head, Link, Name, NameLink, Panel, Time } from '../elements.ts';
 import { useTimeFormat } from '../settings.ts';
 import { ActionButton, type ViewProps } from '../view.ts';
+import { Timeline } from './job-history.ts';
 
 export function DeadLetterView({ answer, refresh, notify }: ViewProps<'deadLetter'>): JSX.Element {
-  const { group, letter, reason, origin, content } = answer;
+  const { group, letter, reason, history, origin, content } = answer;
   const [draft, setDraft] = useState<Fields | null>(null);
   const zone = useTimeFormat().isUtc ? 'UTC' : 'local';
   const command = `ledgermq dlq retry ${shellWord(group)} ${letter.msgId}`;
@@ -66,5 +67,6 @@ export function DeadLetterView({ answer, refresh, notify }: ViewProps<'deadLette
         : h(Preformatted, { title: 'Last error', text: reason }),
     ),
     h(FactsAndContent, { facts, content }),
+    history !== undefined && h(Timeline, { key: letter.msgId, history }),
   );
 }

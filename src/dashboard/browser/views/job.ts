@@ -1,18 +1,17 @@
 import { h, type JSX } from 'preact';
 import type { JobState } from '../../../client/results/job-state.ts';
-import type { JobFailure } from '../../../protocol/operations/jobs.ts';
 import { formatTime } from '../../texts/format.ts';
 import { awaitedText, jobDetails, progressOf } from '../../texts/job-texts.ts';
 import { DownloadButton } from '../actions/download.ts';
 import { JobButtons } from '../actions/jobs.ts';
 import { addressOf } from '../address.ts';
 import { type Facts, FactsAndContent, Preformatted } from '../content.ts';
-import { Head, Link, Name, Panel, Time, TimeTitle } from '../elements.ts';
-import { type Column, Table } from '../list.ts';
+import { Head, Link, Name, Panel } from '../elements.ts';
 import { goTo } from '../navigation.ts';
 import { Progress } from '../progress.ts';
 import { useTimeFormat } from '../settings.ts';
 import type { ViewProps } from '../view.ts';
+import { Timeline } from './job-history.ts';
 import { Parts } from './job-parts.ts';
 import { MessageGroups, State } from './message-groups.ts';
 
@@ -20,19 +19,6 @@ interface JobProps extends ViewProps<'message'> {
   readonly job: JobState;
   readonly facts: Facts;
 }
-
-/** The last error may be known without its time: that of a dead letter, and one from before feature level 11. */
-type Failure = Omit<JobFailure, 'timeMs'> & { readonly timeMs: number | null };
-
-const FAILURES: readonly Column<Failure>[] = [
-  {
-    id: 'timeMs',
-    title: h(TimeTitle, { text: 'Failed' }),
-    cell: ({ timeMs }) => (timeMs === null ? 'last' : h(Time, { ms: timeMs })),
-  },
-  { id: 'worker', title: 'Worker', cell: ({ worker }) => h(Name, { text: worker }) },
-  { id: 'reason', title: 'Error', isText: true, cell: ({ reason }) => h(Name, { text: reason }) },
-];
 
 /** A message as its job queue sees it. */
 export function JobView(props: JobProps): JSX.Element {
@@ -42,7 +28,10 @@ export function JobView(props: JobProps): JSX.Element {
   const { isUtc, nowMs } = useTimeFormat();
   const { progress, result, reason: _, ...brief } = job;
   const details = jobDetails(job.state === 'unknown' ? job : brief, (ms) => formatTime(ms, isUtc, nowMs), 'job');
-  const failures = failuresOf(job, answer.job?.failures ?? []);
+  const history = answer.job?.history;
+  // A job can outlive its events. The details of an unknown state have their reason already.
+  const isErrorShown = job.state === 'unknown' || history?.events.some(({ reason }) => reason === job.reason);
+  const lastError = isErrorShown ? undefined : job.reason;
   return h(
     'div',
     { class: 'stack' },
@@ -68,25 +57,12 @@ export function JobView(props: JobProps): JSX.Element {
     (result !== undefined || progress !== undefined) &&
       h('div', { class: 'beside' }, h(Note, { title: 'Result', value: result }), h(ProgressNote, { value: progress })),
     answer.hasParts && h(Parts, { key: msgId, id: msgId, group, waitsFor }),
-    failures.length > 0 &&
-      h(
-        Panel,
-        { title: 'Failed attempts' },
-        h(Table<Failure>, {
-          caption: 'Failed attempts',
-          columns: FAILURES,
-          rows: failures,
-          keyOf: ({ timeMs }) => String(timeMs),
-        }),
-      ),
+    lastError !== undefined &&
+      h(Panel, { title: 'Last error' }, h(Preformatted, { title: 'Last error', text: lastError })),
+    history !== undefined && h(Timeline, { key: `history ${msgId}`, history }),
     h(FactsAndContent, { facts, content: answer.content }),
     (answer.jobs?.groups.length ?? 0) > 1 && h('div', { class: 'panel' }, h(MessageGroups, props)),
   );
-}
-
-function failuresOf({ state, reason, consumer = '' }: JobState, retried: readonly JobFailure[]): readonly Failure[] {
-  const isListed = reason === undefined || state === 'unknown' || (state === 'retrying' && retried.length > 0);
-  return isListed ? retried : [{ timeMs: null, worker: consumer, reason }, ...retried];
 }
 
 function Note({ title, value }: { readonly title: string; readonly value: unknown }): JSX.Element | null {
