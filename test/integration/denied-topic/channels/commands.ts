@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 import { Exit } from '../../../../src/cli/context.ts';
 import { COMMANDS, createProgram } from '../../../../src/cli/program.ts';
-import { LISTED_STATES } from '../../../../src/protocol/operations/job-lists.ts';
+import { STATES_WITH_LISTS } from '../../../../src/client/admin/listed-texts.ts';
 import { formatTransactionId } from '../../../../src/protocol/transaction-id.ts';
 import { cli } from '../../../unit/cli/run.ts';
 import { SALES } from '../company.ts';
@@ -41,7 +41,8 @@ const READS = {
   'group controls': reads(group),
   'group lag': reads(group),
   'group keys': reads(both),
-  'group jobs': reads(...LISTED_STATES.map((state) => (t: Target) => `${both(t)} --state ${state}`)),
+  'group jobs': reads(...STATES_WITH_LISTS.map((state) => (t: Target) => `${both(t)} --state ${state}`)),
+  'group times': reads(both),
   'transaction list': reads(nothing, () => '--discarded'),
   'transaction show': reads(transaction),
   'message get': reads(
@@ -64,6 +65,7 @@ const CHANGES = {
   'message cancel': changes((t) => `${t.id} --topic ${t.topic}`),
   'message remove': changes((t) => `${job(t)} --force`),
   'message run': changes(job),
+  'message rerun': changes(job),
   'dlq retry': changes(letters),
   'dlq replay': changes((t) => `${letters(t)} --to-topic ${SALES}`),
   'dlq remove': changes(letters),
@@ -144,6 +146,7 @@ export const commands: Channel = {
     'definitions export',
     'group jobs',
     'group keys',
+    'group times',
     'consume',
   ],
 
