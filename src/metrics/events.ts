@@ -174,6 +174,7 @@ export const EVENTS = {
   'topic put': 'info',
   'topic delete': 'info',
   'offset reset': 'info',
+  'message skip': 'info',
   'dead letter replay': 'info',
   'dead letter remove': 'info',
   'delayed message cancel': 'info',

@@ -18,6 +18,8 @@ export interface GroupSessionOptions {
   readonly tags?: readonly string[];
   /** It handles the messages of a queue side by side. */
   readonly isUnordered?: boolean;
+  /** It obeys the push skipWanted. */
+  readonly canSkip?: boolean;
   /** Whether the member receives the group's retries. */
   readonly retries: boolean;
   /**
@@ -153,7 +155,7 @@ export class GroupSession {
   }
 
   async #join(): Promise<void> {
-    const { group, member, topics, sessionTimeoutMs, share, retries, begin, check } = this.#options;
+    const { group, member, topics, sessionTimeoutMs, share, retries, canSkip, begin, check } = this.#options;
     let delayMs = 0;
     try {
       const checking = check?.() ?? null;
@@ -161,7 +163,16 @@ export class GroupSession {
       if (this.#closed) return;
 
       const from = begin === null ? {} : { begin: begin(this.#placed) };
-      const request = { group, member, topics, sessionTimeoutMs, ...share, retries, ...from };
+      const request = {
+        group,
+        member,
+        topics,
+        sessionTimeoutMs,
+        ...share,
+        retries,
+        ...from,
+        ...(canSkip && { canSkip }),
+      };
       const { body } = await this.#core.askLeader(this.brokerName, Op.groupJoin, request, sessionTimeoutMs);
       this.#heard();
       // Both requests were retried until there was a leader, and the leave came first: queues would be assigned to a
@@ -248,7 +259,7 @@ export class GroupSession {
       this.#core.router.suspect();
       return;
     }
-    const { group, member, heartbeatIntervalMs, retries, tags, isUnordered } = this.#options;
+    const { group, member, heartbeatIntervalMs, retries, tags, isUnordered, canSkip } = this.#options;
     const heartbeat = {
       group,
       member,
@@ -256,6 +267,7 @@ export class GroupSession {
       retries,
       ...(tags !== undefined && { tags }),
       ...(isUnordered && { isUnordered }),
+      ...(canSkip && { canSkip }),
     };
     const leaveSilentRelay = link.watchRelay();
     const hadTraffic = link.watchTraffic();

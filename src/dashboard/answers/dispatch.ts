@@ -3,10 +3,11 @@ import { cancelDelayed, transferLeadership } from '../actions/cluster.ts';
 import { previewReplay, replay } from '../actions/dead-letters.ts';
 import { limitGroup, pauseGroup, resumeGroup, setFairness, setGroupSettings } from '../actions/group-controls.ts';
 import { endJob, previewRemove, previewRun, removeJob, removeJobs, runJob, runRetries } from '../actions/jobs.ts';
-import { reset, skipMessage } from '../actions/offsets.ts';
+import { reset } from '../actions/offsets.ts';
 import { previewRemoveDead, removeDead } from '../actions/remove-dead-letters.ts';
 import { previewReset, previewRestore } from '../actions/reset-preview.ts';
 import { changeSchedule } from '../actions/schedules.ts';
+import { previewSkip, skipMessage } from '../actions/skip-message.ts';
 import { addQueues, createTopic, deleteTopic, previewDeleteTopic, sendMessage } from '../actions/topics.ts';
 import type { ActionName, Actions } from '../api/actions.ts';
 import type { PageName, Pages } from '../api/pages.ts';
@@ -53,6 +54,7 @@ const ACTIONS: {
   previewReset,
   previewRestore,
   reset,
+  previewSkip,
   skipMessage,
   previewReplay,
   replay,

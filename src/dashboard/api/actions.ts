@@ -88,6 +88,8 @@ export interface QueueMovePreview extends QueueMove {
   /** Number of messages that the group gets again, or never gets; null if it did not read the topic. */
   readonly repeats: number | null;
   readonly skips: number | null;
+  /** The queue's consumer may have finished messages that it has not committed, so both numbers may be too high. */
+  readonly isUpperBound?: true;
 }
 
 /** With the `repeats` of its preview, if it had one. At 0, the queue never moves back. */
@@ -106,6 +108,12 @@ export interface ResetPreview {
   readonly members: number;
   /** Queues of these broker groups are not in the plan. */
   readonly failed: readonly FailedGroup[];
+}
+
+export interface SkipPreview {
+  readonly hasOwner: boolean;
+  /** Up to this many later messages come again, because the queue's consumer cannot skip one message. */
+  readonly mayRepeat: number;
 }
 
 export interface ResetResult {
@@ -205,7 +213,12 @@ export interface Actions {
     readonly answer: ResetResult;
   };
   /** Refused with CHANGED unless this is the group's next message in its queue. */
-  readonly skipMessage: { readonly request: MessagePlace & { readonly group: string }; readonly answer: ResetResult };
+  readonly previewSkip: { readonly request: MessagePlace & { readonly group: string }; readonly answer: SkipPreview };
+  /** Refused like its preview, and if other messages may come again without `acceptsRepeats`. */
+  readonly skipMessage: {
+    readonly request: Actions['previewSkip']['request'] & { readonly acceptsRepeats?: boolean };
+    readonly answer: ResetResult;
+  };
   readonly previewReplay: SearchStep<
     {
       readonly group: string;

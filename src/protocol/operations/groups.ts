@@ -118,6 +118,8 @@ const groupJoinRequest = map({
    * determines the offset itself.
    */
   begin: optional(groupBegin),
+  /** The member obeys the push skipWanted. */
+  canSkip: optional(bool),
 });
 export type GroupJoinRequest = Value<typeof groupJoinRequest>;
 export const groupJoin = operation(14, {
@@ -138,6 +140,8 @@ const groupHeartbeatRequest = map({
   tags: optional(namedTags),
   /** The member handles the messages of a queue side by side, so its group need not wait at a seal. */
   isUnordered: optional(bool),
+  /** As in the join, which a new leader may not have seen yet. */
+  canSkip: optional(bool),
 });
 export type GroupHeartbeatRequest = Value<typeof groupHeartbeatRequest>;
 /** The assignment is null when the member's epoch is current. So the next heartbeat makes up for a lost push. */
@@ -330,6 +334,36 @@ export const groupResetOffset = operation(36, {
   request: map({ group: name, topic: name, queueId: u16, offset: boundaryOffset }),
   response: map({ previous: boundaryOffsetOrNone }),
 });
+
+/** `passed`: the committed offset is behind the message. Otherwise, whether the queue's owner can give it up. */
+const skipState = oneOf('passed', 'ownerAble', 'ownerUnable', 'noOwner');
+export type SkipState = Value<typeof skipState>;
+
+/** Asks the owner of a stream's queue to give up a message, if it is able to. Repeat it until the state is `passed`. */
+export const groupSkip = operation(238, {
+  needs: { topic: OFFSET_ACTIONS, group: 'Update' },
+  answeredBy: 'currentLeader',
+  request: map({
+    group: name,
+    topic: name,
+    queueId: u16,
+    offset: messageOffset,
+    /** Only tells the state. */
+    isTrial: optional(bool),
+  }),
+  response: map({ state: skipState }),
+});
+
+/** Pushed for groupSkip. If this is its oldest unfinished message, the owner counts it as finished, and commits. */
+export const skipWanted = map({
+  group: name,
+  member: name,
+  topic: name,
+  queueId: u16,
+  epoch: u53,
+  offset: messageOffset,
+});
+export type SkipWanted = Value<typeof skipWanted>;
 
 const groupLagResponse = map({
   /** Current log time of the broker group, from which ages are computed. */

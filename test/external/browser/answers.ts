@@ -27,6 +27,7 @@ const BASE: PageBase = {
     'previewReset',
     'previewRestore',
     'reset',
+    'previewSkip',
     'skipMessage',
     'previewReplay',
     'replay',
@@ -704,6 +705,7 @@ export const ACTION_ANSWERS: { readonly [A in keyof Actions]: Actions[A]['answer
     members: 3,
     failed: [],
   },
+  previewSkip: { hasOwner: true, mayRepeat: 0 },
   skipMessage: { moved: 1, restore: [{ brokerName: 'a', queueId: 3, from: 813, to: 812 }], kept: [], failed: [] },
   reset: { moved: 2, restore: [{ brokerName: 'a', queueId: 3, from: 13_022, to: 812 }], kept: [], failed: [] },
   previewReplay: {

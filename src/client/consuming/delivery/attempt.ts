@@ -18,6 +18,12 @@ export const attemptAt = (queue: ProcessQueue, messages: readonly ReceivedMessag
   isPart: false,
 });
 
+/** The attempt without the messages that an operator has skipped; null if none is left. */
+export function unskipped(attempt: Attempt): Attempt | null {
+  const messages = attempt.messages.filter((message) => attempt.queue.isOpen(message));
+  return messages.length === 0 ? null : { ...attempt, messages };
+}
+
 /** Highest number of failed attempts of any of the messages. */
 export function mostAttempts(messages: readonly ReceivedMessage[]): number {
   let most = 0;

@@ -14,7 +14,7 @@ import {
   type TakeFailed,
 } from '../failed-messages.ts';
 import type { ProcessQueue } from '../process-queue.ts';
-import { type Attempt, attemptAt, mostAttempts, without } from './attempt.ts';
+import { type Attempt, attemptAt, mostAttempts, unskipped, without } from './attempt.ts';
 import type { WaitingAttempts } from './waiting-attempts.ts';
 
 type Messages = readonly ReceivedMessage[];
@@ -59,6 +59,22 @@ export class Outcomes {
     for (const message of messages) queue.finish(message);
     this.#ports.waiting.advanced(queue);
     this.#ports.finished(queue, messages);
+  }
+
+  /**
+   * The consumer no longer waits for a call, because an operator has skipped its first message. The others are finished
+   * if the handler has acknowledged them. The rest come again, and lose no attempt.
+   */
+  interrupt({ queue, messages, failures }: Attempt): void {
+    const isUndone = ({ hasOwnOutcome, ownFailure }: ReceivedMessage): boolean => !hasOwnOutcome || ownFailure !== null;
+    const first = messages.findIndex(isUndone);
+    // In order, the messages behind an unfinished one come again with it.
+    const undone = this.#settings.ordered && first >= 0 ? messages.slice(first) : messages.filter(isUndone);
+    this.finish(queue, without(messages, undone));
+    if (undone.length === 0) return;
+
+    queue.rest(undone);
+    this.#ports.waiting.addLeft(attemptAt(queue, undone, failures));
   }
 
   /** A call has ended. @param verdicts one for each message */
@@ -172,11 +188,15 @@ export class Outcomes {
    */
   #give(
     take: TakeFailed,
-    { queue, messages }: Attempt,
+    attempt: Attempt,
     retry: RetryRequest,
     error: unknown,
     then: (kept: Messages) => void,
   ): Promise<void> {
+    const open = unskipped(attempt);
+    if (open === null) return Promise.resolve([]).then(then);
+
+    const { queue, messages } = open;
     // Also while closing: the last commit then covers the messages that were sent back.
     const answered = (taken: Messages): void => {
       this.finish(queue, taken);

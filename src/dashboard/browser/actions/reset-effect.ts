@@ -7,16 +7,22 @@ import { Name } from '../elements.ts';
 import { type Column, Table } from '../list.ts';
 
 /** The brokers cannot say whether a group without members has pop consumers or none. */
-export const POP_WARNING =
+const POP_WARNING =
   'If this group reads with pop, it gets all messages after the new offset again, also those that it has acknowledged.';
 
 const COLUMNS: readonly Column<QueueMovePreview>[] = [
   { id: 'queue', title: 'Queue', cell: ({ brokerName, queueId }) => h(Name, { text: `${brokerName}/${queueId}` }) },
   { id: 'from', title: 'Committed', isNumber: true, cell: ({ from }) => formatCount(from) },
   { id: 'to', title: 'New place', isNumber: true, cell: ({ to }) => formatCount(to) },
-  { id: 'repeats', title: 'Repeated', isNumber: true, cell: ({ repeats }) => formatCount(repeats) },
-  { id: 'skips', title: 'Skipped', isNumber: true, cell: ({ skips }) => formatCount(skips) },
+  { id: 'repeats', title: 'Repeated', isNumber: true, cell: (move) => countOf(move, 'repeats') },
+  { id: 'skips', title: 'Skipped', isNumber: true, cell: (move) => countOf(move, 'skips') },
 ];
+
+function countOf(move: QueueMovePreview, field: 'repeats' | 'skips'): string {
+  return `${move.isUpperBound && move[field] ? 'up to ' : ''}${formatCount(move[field])}`;
+}
+
+const UNCOMMITTED = 'Only the consumers know which messages they have finished since their last commit.';
 
 const JOB_WARNING =
   'All jobs from that point on run from their first attempt, also those that are finished or running.';
@@ -31,7 +37,7 @@ interface EffectProps {
 
 /** A count that is only an upper bound says so. */
 export function amountOf(plan: ResetPreview, field: 'repeats' | 'skips', noun: string): string {
-  const isBound = plan.filter?.isCounted === false && plan[field] > 0;
+  const isBound = plan.queues.some((move) => move[field] && (move.isUpperBound || plan.filter?.isCounted === false));
   return `${isBound ? 'up to ' : ''}${counted(plan[field], noun)}`;
 }
 
@@ -76,7 +82,8 @@ export function Effect({ group, plan, hasJobs, isSkip = false }: EffectProps): J
     repeats > 0 ? `will get ${amountOf(plan, 'repeats', noun)} again` : '',
   ].filter((part) => part !== '');
   const effect = parts.length === 0 ? `will neither skip nor repeat a ${noun}` : parts.join(' and ');
-  const notes = [filterText(plan, hasJobs), retriesText(plan)].filter((text) => text !== null);
+  const uncommitted = queues.some(({ isUpperBound }) => isUpperBound) ? UNCOMMITTED : null;
+  const notes = [uncommitted, filterText(plan, hasJobs), retriesText(plan)].filter((text) => text !== null);
   return h(
     'div',
     { class: 'stack' },

@@ -1,13 +1,11 @@
 import { h, type JSX } from 'preact';
 import { counted } from '../../../base/counted.ts';
-import type { MessagePlace } from '../../api/actions.ts';
+import type { MessagePlace, SkipPreview } from '../../api/actions.ts';
 import type { PageBase } from '../../api/common.ts';
 import { formatCount, shellWord } from '../../texts/format.ts';
-import { missedText } from '../../texts/missed-texts.ts';
 import { Dialog, Failed, useAction, usePreview } from '../dialog.ts';
 import { Name } from '../elements.ts';
 import { ActionButton, type Notice } from '../view.ts';
-import { POP_WARNING } from './reset-effect.ts';
 import { resetNotice } from './restore.ts';
 
 interface SkipOneProps {
@@ -32,41 +30,34 @@ export function SkipOneButton({ answer, isSmall, ...props }: SkipOneButtonProps)
     action: 'skipMessage',
     answer,
     isSmall,
-    command: `ledgermq group reset-offset ${shellWord(props.group)} ${queue} --offset ${offset + 1} --dry-run`,
+    command: `ledgermq group skip ${shellWord(props.group)} ${queue} --offset ${offset} --dry-run`,
     dialog: (onClose) => h(SkipOneDialog, { ...props, onClose }),
   });
 }
 
-/** Moves a group past the message that holds up a queue, if that is still its next one. */
+/** Takes a group past the message that holds up a queue, if that is still its next one. */
 function SkipOneDialog({ group, message, onClose, refresh, notify }: SkipOneProps): JSX.Element {
   const { topic, brokerName, queueId, offset } = message;
-  const preview = usePreview('previewReset', {
-    group,
-    topic,
-    to: { offset: offset + 1 },
-    queue: { brokerName, queueId },
-  });
+  const request = { group, topic, brokerName, queueId, offset };
+  const preview = usePreview('previewSkip', request);
+  const plan = preview.answer;
   const { isRunning, error, run } = useAction();
-  const move = preview.answer?.queues[0];
-  const isNext = move?.to === offset + 1 && (move.from === null || move.from <= offset) && (move.skips ?? 0) <= 1;
+
   const skip = (): void =>
-    run('skipMessage', { group, topic, brokerName, queueId, offset }, (result) => {
-      const done = `${counted(result.moved, 'message')} skipped at offset ${formatCount(offset)} of ${brokerName}/${queueId}. An attempt that was running may still succeed`;
+    run('skipMessage', { ...request, ...(plan?.mayRepeat && { acceptsRepeats: true }) }, (result) => {
+      const done = `the message at offset ${formatCount(offset)} of ${brokerName}/${queueId} is skipped. Its handler may have just succeeded, or may still do so`;
       notify(resetNotice({ group, topic, notify, refresh }, result, done));
       refresh();
       onClose();
     });
-  const place = h(Name, { text: `${topic} ${brokerName}/${queueId}` });
+  const disabled = plan === null || isRunning || error?.code === 'CHANGED';
+
   return h(
     Dialog,
     {
       title: ['Skip one message for ', h(Name, { text: group })],
       onClose,
-      buttons: h(
-        'button',
-        { type: 'button', class: 'danger', disabled: !isNext || isRunning || error?.code === 'CHANGED', onClick: skip },
-        'Skip 1 message',
-      ),
+      buttons: h('button', { type: 'button', class: 'danger', disabled, onClick: skip }, 'Skip 1 message'),
     },
     h(
       'p',
@@ -76,25 +67,28 @@ function SkipOneDialog({ group, message, onClose, refresh, notify }: SkipOneProp
         null,
         h(Name, { text: group }),
         ` will not try again to process the message at offset ${formatCount(offset)} of `,
-        place,
+        h(Name, { text: `${topic} ${brokerName}/${queueId}` }),
         '.',
       ),
     ),
+    plan === null ? null : h(OtherMessages, plan),
     h(
       'p',
       null,
-      'The group continues with the next one. An attempt that is running now may still succeed. The message stays in its topic, and does not become a dead letter. Other groups still get it.',
+      'An attempt that is running now may still succeed. The message stays in its topic, and does not become a dead letter. Other groups still get it.',
     ),
-    preview.answer?.members === 0 ? h('p', { class: 'warning' }, POP_WARNING) : null,
-    preview.answer === null || isNext
-      ? null
-      : h(
-          'p',
-          { class: 'warning' },
-          move === undefined
-            ? missedText(preview.answer.failed) || `${brokerName} does not have this queue.`
-            : 'The group is no longer at this message.',
-        ),
     h(Failed, { error: preview.error ?? error }),
   );
+}
+
+function OtherMessages({ hasOwner, mayRepeat }: SkipPreview): JSX.Element {
+  if (mayRepeat > 0) {
+    const cause = 'This consumer cannot skip one message, because it is an older client or one of RocketMQ.';
+    return h('p', { class: 'warning' }, `${cause} It gets up to ${counted(mayRepeat, 'later message')} again.`);
+  }
+
+  const text = hasOwner
+    ? 'No finished message runs again. If the message is in a batch, the unfinished rest of that batch comes again.'
+    : 'No consumer has this queue now. The next one begins with the message after this one.';
+  return h('p', null, text);
 }

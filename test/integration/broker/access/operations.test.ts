@@ -100,6 +100,7 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
   groupList: 'login',
   groupDescribe: SEE_GROUP,
   groupLag: SEE_GROUP,
+  groupSkip: OFFSET_ACTIONS.map((action) => ['Update Group:g', `${action} Topic:t`]),
   groupResetOffset: OFFSET_ACTIONS.map((action) => ['Update Group:g', `${action} Topic:t`]),
   groupDelete: [['Delete Group:g']],
   messageGet: [['Sub Topic:t']],

@@ -51,6 +51,7 @@ const PAGES = {
 const ACTIONS = {
   previewReset: reads((t) => ({ ...both(t), to: 'first' })),
   previewRestore: reads((t) => ({ ...both(t), queues: [{ brokerName: t.brokerName, queueId: t.queueId, to: 0 }] })),
+  previewSkip: reads((t) => ({ ...group(t), ...spot(t) })),
   previewReplay: reads(group, letters),
   previewRun: reads((t) => ({ ...both(t), narrowing: {} })),
   previewRemove: reads(...inState(REMOVABLE, { narrowing: {} })),

@@ -194,6 +194,7 @@ const CHANGES = {
     (t) => ({ ...group(t), offsets: [spot(t)], rewinds: true }),
     (t) => ({ ...asMember(t), ...cluster(t), offsets: [spot(t)] }),
   ),
+  groupSkip: changes((t) => ({ ...spot(t), ...group(t) })),
   groupResetOffset: changes((t) => ({ ...spot(t), ...group(t) })),
   groupHeartbeat: changes(group),
   groupRelease: changes(queues, (t) => ({ ...queues(t), ...asMember(t) })),

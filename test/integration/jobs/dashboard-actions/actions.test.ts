@@ -8,6 +8,7 @@
 
 import { test } from 'vitest';
 import { seedsFrom, seedsOr } from '../../../tools/seeds/chosen.ts';
+import { resetHangingStream, skipHangingMessage } from './hanging.ts';
 import { actOnList } from './lists.ts';
 import { moveGroup, skipOneMessage } from './moves.ts';
 import { type Case, play } from './scene.ts';
@@ -26,8 +27,10 @@ const CASES: readonly Case[] = [
   moveGroup,
   actOnList,
   skipOneMessage,
+  skipHangingMessage,
+  resetHangingStream,
 ];
 
-test.each(seedsOr(seedsFrom(1, 22)))('an action does what its dialog showed, seed %i', (seed) =>
+test.each(seedsOr(seedsFrom(1, 26)))('an action does what its dialog showed, seed %i', (seed) =>
   play(seed, CASES[seed % CASES.length] as Case),
 );

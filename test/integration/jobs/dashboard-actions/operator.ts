@@ -79,7 +79,7 @@ export interface MoveReport extends Report {
 interface MoveDialog extends Dialog<MoveReport>, Pick<ResetPreview, 'skips' | 'repeats' | 'retrying'> {
   /** false: it warns that queues are left out. */
   readonly isComplete: boolean;
-  /** false: it says “up to”, because it could not apply the group's filter. */
+  /** false: it says “up to”, because of the group's filter or its running consumers. */
   readonly isExact: boolean;
 }
 
@@ -207,7 +207,7 @@ export class Operator {
 
   #moveDialog({ queues, skips, repeats, retrying, filter, failed }: ResetPreview): MoveDialog {
     const dialog = this.#dialog(async (post) => this.#moveReport(await post('reset', { ...QUEUE, queues })));
-    const isExact = filter?.isCounted !== false;
+    const isExact = filter?.isCounted !== false && queues.every(({ isUpperBound }) => isUpperBound !== true);
     return { skips, repeats, retrying, isComplete: failed.length === 0, isExact, ...dialog };
   }
 

@@ -153,6 +153,7 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
   [Op.groupLeave]: 'repeatable',
   [Op.groupIsolate]: 'repeatable',
   [Op.groupMembers]: 'reads',
+  [Op.groupSkip]: 'reads',
   [Op.groupLock]: 'repeatable',
   [Op.groupUnlock]: 'repeatable',
   [Op.queueRange]: 'reads',

@@ -1,0 +1,100 @@
+/**
+ * Skips the next message of a stream's queue, and repeats no other.
+ *
+ * The brokers know one offset for each queue. If the handler of message 10 hangs while 11 to 40 are finished, that
+ * offset is 10, and moving it to 11 would repeat 30 messages. So the leader asks the queue's owner, which counts 10 as
+ * finished and commits 41. The request is repeated until the offset has passed the message, so it survives a change of
+ * the leader or of the owner.
+ *
+ * Only if the queue has no owner, or one that does not know the request, is the offset moved instead.
+ */
+import { LedgerError } from '../../protocol/errors.ts';
+import type { SkipState } from '../../protocol/operations/groups.ts';
+import { Op } from '../../protocol/operations.ts';
+import { isTransient } from '../client-core.ts';
+import type { MessageQueue } from '../message-queue.ts';
+import { progressIn } from './backlog.ts';
+import type { GroupPort } from './group-port.ts';
+
+/** A commit takes about this long. Each further wait is twice as long. */
+const FIRST_WAIT_MS = 200;
+const LONGEST_WAIT_MS = 2_000;
+
+export interface SkippedMessage extends MessageQueue {
+  readonly group: string;
+  readonly offset: number;
+}
+
+export interface SkipPlan extends SkippedMessage {
+  /** Who skips the message. */
+  readonly way: Exclude<SkipState, 'passed'>;
+  /** Later messages that come again if the owner has finished them. 0 unless the way is `ownerUnable`. */
+  readonly mayRepeat: number;
+}
+
+/**
+ * Changes nothing.
+ * @throws LedgerError FENCED if the message is not the group's next one, BAD_REQUEST for a group of workers
+ */
+export async function planSkip(port: GroupPort, message: SkippedMessage): Promise<SkipPlan> {
+  const { group, topic, brokerName, queueId, offset } = message;
+  // The progress leaves out a topic that the user may not see. This request names that reason.
+  await port.ask(brokerName, Op.queueRange, { topic, queueId, timeMs: 0 });
+
+  const progress = (await progressIn(port, brokerName, group, topic)).get(queueId);
+  if (progress === undefined) throw notNext(message);
+
+  const { state } = await port.ask(brokerName, Op.groupSkip, { group, topic, queueId, offset, isTrial: true });
+  // Without a commit, or behind retention, the group continues at the first stored message.
+  const { maxOffset, lag, doneAhead = 0 } = progress;
+  if (state === 'passed' || lag === 0 || maxOffset - lag - doneAhead !== offset) throw notNext(message);
+
+  return { ...message, way: state, mayRepeat: state === 'ownerUnable' ? lag - 1 : 0 };
+}
+
+/** @throws LedgerError FENCED if the group has passed the message, OUTCOME_UNKNOWN if the skip is not confirmed */
+export async function skipAsPlanned(port: GroupPort, plan: SkipPlan): Promise<void> {
+  try {
+    await (plan.way === 'ownerAble' ? askOwner(port, plan) : moveOffset(port, plan));
+  } catch (error) {
+    throw error instanceof LedgerError && isTransient(error) ? unconfirmed(error.detail) : error;
+  }
+}
+
+async function askOwner(port: GroupPort, { group, topic, brokerName, queueId, offset }: SkipPlan): Promise<void> {
+  const { core, timeoutMs } = port;
+  const endMs = core.io.clock.monotonicMs() + timeoutMs;
+
+  for (let waitMs = FIRST_WAIT_MS; ; waitMs = Math.min(2 * waitMs, LONGEST_WAIT_MS)) {
+    const { state } = await port.ask(brokerName, Op.groupSkip, { group, topic, queueId, offset });
+    if (state === 'passed') return;
+
+    // The owner may come back with what it has finished. Moving the offset would make it forget that.
+    if (state !== 'ownerAble') throw new LedgerError('DEADLINE_EXCEEDED', 'the consumer has lost the queue');
+    if (core.io.clock.monotonicMs() >= endMs)
+      throw new LedgerError('DEADLINE_EXCEEDED', 'the consumer does not react, so its process may be blocked');
+    await core.sleep(waitMs);
+  }
+}
+
+async function moveOffset(port: GroupPort, plan: SkipPlan): Promise<void> {
+  const { group, topic, brokerName, queueId } = plan;
+  const moveTo = async (offset: number): Promise<number> =>
+    (await port.ask(brokerName, Op.groupResetOffset, { group, topic, queueId, offset })).previous;
+
+  const previous = await moveTo(plan.offset + 1);
+  if (previous <= plan.offset) return;
+
+  // A commit came between the plan and the move, which may therefore have gone back.
+  if (previous > plan.offset + 1) await moveTo(previous);
+  throw notNext(plan);
+}
+
+const notNext = ({ group, offset }: SkippedMessage): LedgerError =>
+  new LedgerError('FENCED', `Nothing was skipped: the message at offset ${offset} is not the next one of ${group}.`);
+
+const unconfirmed = (cause: string): LedgerError =>
+  new LedgerError(
+    'OUTCOME_UNKNOWN',
+    `The skip is not confirmed, and may still happen: ${cause}. It is safe to repeat.`,
+  );
