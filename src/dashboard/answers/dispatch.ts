@@ -2,7 +2,17 @@ import { ACTION_SHAPES } from '../actions/action-shapes.ts';
 import { cancelDelayed, transferLeadership } from '../actions/cluster.ts';
 import { previewReplay, replay } from '../actions/dead-letters.ts';
 import { limitGroup, pauseGroup, resumeGroup, setFairness, setGroupSettings } from '../actions/group-controls.ts';
-import { endJob, previewRemove, previewRun, removeJob, removeJobs, runJob, runRetries } from '../actions/jobs.ts';
+import {
+  endJob,
+  endJobs,
+  previewEnd,
+  previewRemove,
+  previewRun,
+  removeJob,
+  removeJobs,
+  runJob,
+  runRetries,
+} from '../actions/jobs.ts';
 import { reset } from '../actions/offsets.ts';
 import { previewRemoveDead, removeDead } from '../actions/remove-dead-letters.ts';
 import { previewReset, previewRestore } from '../actions/reset-preview.ts';
@@ -65,6 +75,8 @@ const ACTIONS: {
   endJob,
   previewRemove,
   removeJobs,
+  previewEnd,
+  endJobs,
   previewRemoveDead,
   removeDead,
   setGroupSettings,

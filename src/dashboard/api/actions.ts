@@ -286,6 +286,16 @@ export interface Actions {
     readonly request: JobQueue & { readonly state: RemovableState; readonly jobs: readonly ListedPlace[] };
     readonly answer: RemovalResult;
   };
+  /** Counts the jobs that `endJobs` would remove now. */
+  readonly previewEnd: {
+    readonly request: Actions['endJobs']['request'];
+    readonly answer: { readonly jobs: number; readonly running: number };
+  };
+  /** Removes the matching jobs in all states, even if they run. It fails if any may be left. Safe to repeat. */
+  readonly endJobs: {
+    readonly request: JobQueue & { readonly narrowing: Pick<JobNarrowing, 'key' | 'tag' | 'orderingKey'> };
+    readonly answer: Omit<RemovalResult, 'failed'>;
+  };
   /** Finds the dead letters of a list, for `removeDead`. */
   readonly previewRemoveDead: SearchStep<
     { readonly group: string; readonly filter: DeadLetterFilter },

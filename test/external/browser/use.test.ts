@@ -692,6 +692,20 @@ test('the jobs of a narrowed list are counted, and then removed in pieces', asyn
   ]);
 });
 
+test('the dialog that removes matching jobs can also end the running ones', async () => {
+  const pop = { waiting: 12_345, inProgress: 3, retrying: 54, consumers: [], consumerCount: 0, messages: [] };
+  host.answers.group = { ...ANSWERS.group, members: [], memberCount: 0, pop };
+  await open('groups/billing?state=retrying&key=document-7');
+  await page.getByRole('button', { name: 'Remove all that match…' }).click();
+  await page.getByLabel('Also end running jobs').click();
+  await page.getByText('Matching now: 1,250 jobs, 3 running.').waitFor();
+  await takePicture(page, 'dialog-end-all', false);
+  await page.getByRole('dialog').getByRole('button', { name: 'Remove all that match' }).click();
+  await page.getByText('Removed 1,251 jobs. No matching job is left.').waitFor();
+  const request = { group: 'billing', topic: 'orders', narrowing: { key: 'document-7' } };
+  expect(host.actions.at(-1)).toEqual({ act: 'endJobs', ...request });
+});
+
 test('a fair group shows its five busiest keys as text, and the others on request', async () => {
   await open('groups/billing');
   const table = page.getByRole('table', { name: 'Busiest keys in orders' });

@@ -1,6 +1,10 @@
 /** removeAll() with `force`, as an application sees it. `TEST_SEEDS=1-200` runs more seeds. */
 import { DatabaseSync } from 'node:sqlite';
 import { expect, test } from 'vitest';
+import { openCore } from '../../../src/client/open-core.ts';
+import { answerAction } from '../../../src/dashboard/answers/dispatch.ts';
+import { clusterOf } from '../../../src/dashboard/cluster.ts';
+import { sourcesOf } from '../../../src/dashboard/sources.ts';
 import { type JobQueue, type LedgerClient, NonRetryableError, SqliteOutcomes } from '../../../src/index.ts';
 import { Prng } from '../../sim/prng.ts';
 import { seedsFrom, seedsOr } from '../../tools/seeds/chosen.ts';
@@ -324,4 +328,24 @@ test('the recipe of the guide cancels a flow, whose waiting job becomes no dead 
     const history = await finals.history(merges[0] as string);
     expect(history?.events.map(({ type }) => type)).toEqual(['added', 'started', 'returned', 'removed']);
     expect(cluster.warnings).toEqual([]);
+  }));
+
+test('the dashboard counts and ends the jobs of a key, and refuses to do so without a filter', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const queue = await queueIn(cluster.client(), 'pages');
+    await queue.work((_, { signal }) => aborted(signal));
+    await queue.addMany([
+      { body: 'runs', ...OF_KEY },
+      { body: 'later', ...OF_KEY, delayMs: HOUR_MS },
+      { body: 'stays' },
+    ]);
+    await cluster.sleep(100);
+
+    const sources = sourcesOf(clusterOf(openCore(cluster.options, 'dashboard'), []));
+    const act = (act: string, narrowing: object) =>
+      answerAction(sources, { act, group: 'pages', topic: 'pages', narrowing });
+    expect(await act('previewEnd', { key: KEY })).toEqual({ jobs: 2, running: 1 });
+    for (const narrowing of [{}, { key: KEY, worker: 'web-2' }])
+      await expect(act('endJobs', narrowing)).rejects.toThrow();
+    expect([await act('endJobs', { key: KEY }), await jobsLeft(queue)]).toEqual([{ removed: 2 }, 1]);
   }));

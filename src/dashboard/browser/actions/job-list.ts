@@ -1,6 +1,7 @@
 /** The actions on all jobs of a list, as far as it is narrowed. */
 
 import { h, type JSX } from 'preact';
+import { useState } from 'preact/hooks';
 import { counted } from '../../../base/counted.ts';
 import type { ListedPlace } from '../../../protocol/operations/job-lists.ts';
 import type { Actions, JobNarrowing, JobPlace } from '../../api/actions.ts';
@@ -10,8 +11,9 @@ import { Dialog, Failed, useAction } from '../dialog.ts';
 import { Name } from '../elements.ts';
 import { ActionButton } from '../view.ts';
 import { BulkDialog } from './bulk.ts';
+import { EndAllDialog } from './end-jobs.ts';
 import { cancelFlagOf, type JobList, mainButton, RETRY_TEXT } from './jobs.ts';
-import { type Fact, facts, finish, type ListDialogProps } from './list-dialog.ts';
+import { check, type Fact, facts, finish, type ListDialogProps } from './list-dialog.ts';
 
 type Selection = Pick<Actions['previewRemove']['request'], 'state' | 'narrowing'>;
 type DialogProps = JobList & ListDialogProps;
@@ -40,6 +42,31 @@ const flagsOf = (narrowing: JobNarrowing): string =>
     .map(({ flag, text }) => ` ${flag} ${shellWord(text)}`)
     .join('');
 
+/** A running job has no error, and to end all jobs of a queue is too much for one click. */
+function canEnd(narrowing: JobNarrowing): boolean {
+  const names = Object.keys(narrowing);
+  return names.length > 0 && names.every((name) => ['key', 'tag', 'orderingKey'].includes(name));
+}
+
+/** For the list of jobs in progress. */
+export function EndAllButton({
+  narrowing,
+  answer,
+  ...list
+}: JobList & Pick<Selection, 'narrowing'>): JSX.Element | null {
+  if (!canEnd(narrowing)) return null;
+  const { topic } = answer;
+  return h(ActionButton, {
+    label: 'End all that match…',
+    action: 'endJobs',
+    isDanger: true,
+    answer,
+    command: `ledgermq group remove-jobs ${shellWord(list.group)} --topic ${shellWord(topic)}${flagsOf(narrowing)} --force --cancel-delayed`,
+    dialog: (onClose) =>
+      h(EndAllDialog, { ...list, topic, narrowing, onClose }, facts(['Topic', topic], ...factsOf(narrowing))),
+  });
+}
+
 export function RemoveAllButton(props: JobList & Selection): JSX.Element {
   const { group, answer, state, narrowing } = props;
   const flags = flagsOf(narrowing);
@@ -55,6 +82,18 @@ export function RemoveAllButton(props: JobList & Selection): JSX.Element {
 
 function RemoveDialog({ state, narrowing, answer: { topic }, ...props }: DialogProps & Selection): JSX.Element {
   const { group } = props;
+  const [endsRunning, setEndsRunning] = useState(false);
+  const [isStarted, setIsStarted] = useState(false);
+  const choice =
+    canEnd(narrowing) &&
+    check(
+      'Also end running jobs, and remove those in all other states',
+      endsRunning,
+      isStarted ? null : setEndsRunning,
+    );
+  if (endsRunning)
+    return h(EndAllDialog, { ...props, topic, narrowing }, facts(['Topic', topic], ...factsOf(narrowing)), choice);
+
   const effect =
     state === 'delayed'
       ? 'The jobs are removed for all groups: others that read the topic lose them, too.'
@@ -70,11 +109,14 @@ function RemoveDialog({ state, narrowing, answer: { topic }, ...props }: DialogP
         run('previewRemove', { group, topic, state, narrowing, ...from }, ({ jobs, next }) =>
           done({ rows: jobs, next }),
         ),
-      act: (run, jobs, done) =>
-        run('removeJobs', { group, topic, state, jobs }, (result) => done({ ...result, count: result.removed })),
+      act: (run, jobs, done) => {
+        setIsStarted(true);
+        run('removeJobs', { group, topic, state, jobs }, (result) => done({ ...result, count: result.removed }));
+      },
     },
     h('p', null, effect, ' Jobs that come after the count stay. There is no way back.'),
     facts(['Topic', topic], ['State', JOB_STATE_TEXTS[state]], ...factsOf(narrowing)),
+    choice,
   );
 }
 

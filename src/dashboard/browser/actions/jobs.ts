@@ -158,11 +158,7 @@ function EndDialog({ job, ...props }: OneJob & Pick<ListDialogProps, 'onClose'>)
       null,
       'The job is removed, without a retry or a dead letter. Jobs that wait for it count it as failed. There is no way back.',
     ),
-    h(
-      'p',
-      null,
-      'Its worker aborts the handler’s signal, by default within 10 s. A handler that ignores the signal keeps running.',
-    ),
+    h('p', null, 'Its worker aborts the handler’s signal at once. A handler that ignores the signal keeps running.'),
     h(
       'p',
       null,

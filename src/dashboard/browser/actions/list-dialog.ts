@@ -1,5 +1,5 @@
 /** What the dialogs of jobs and dead letters share. */
-import { type ComponentChildren, h } from 'preact';
+import { type ComponentChildren, h, type JSX } from 'preact';
 import { Name } from '../elements.ts';
 import type { Notice } from '../view.ts';
 
@@ -14,6 +14,16 @@ export function finish({ notify, refresh, onClose }: ListDialogProps, notice: No
   notify(notice);
   refresh();
   onClose();
+}
+
+/** @param set null: it cannot be changed any more */
+export function check(label: string, checked: boolean, set: ((checked: boolean) => void) | null): JSX.Element {
+  return h(
+    'label',
+    { class: 'check' },
+    h('input', { type: 'checkbox', checked, disabled: set === null, onChange: () => set?.(!checked) }),
+    label,
+  );
 }
 
 export type Fact = readonly [title: string, text: string | null | undefined];

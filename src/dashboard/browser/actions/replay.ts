@@ -8,6 +8,7 @@ import { Name } from '../elements.ts';
 import type { Notice } from '../view.ts';
 import { PIECE } from './bulk.ts';
 import { isTicked, type LetterSelection, selectionFacts } from './dead-letter-selection.ts';
+import { check } from './list-dialog.ts';
 import { type Plan, type Progress, usePieces, usePlan } from './replay-steps.ts';
 
 /** Above this, the number of dead letters must be typed. */
@@ -134,16 +135,6 @@ export function ReplayDialog({
 
 const leftOutText = (count: number): string =>
   `Left out: ${counted(count, 'selected dead letter')} that ${count === 1 ? 'was' : 'were'} replayed before.`;
-
-/** @param set null: it cannot be changed any more */
-function check(label: string, checked: boolean, set: ((checked: boolean) => void) | null): JSX.Element {
-  return h(
-    'label',
-    { class: 'check' },
-    h('input', { type: 'checkbox', checked, disabled: set === null, onChange: () => set?.(!checked) }),
-    label,
-  );
-}
 
 function Receivers({ plan, onlyGroup }: { readonly plan: Plan; readonly onlyGroup: string | null }): JSX.Element {
   const { refused, count, again, next, topics } = plan;

@@ -4,7 +4,7 @@ import type { JobNarrowing } from '../../api/actions.ts';
 import type { GroupPage } from '../../api/groups.ts';
 import type { JobRow, JobsPage } from '../../api/jobs.ts';
 import { formatAtLeast, formatCount, shellWord } from '../../texts/format.ts';
-import { RemoveAllButton, RunAllButton } from '../actions/job-list.ts';
+import { EndAllButton, RemoveAllButton, RunAllButton } from '../actions/job-list.ts';
 import { JobButtons, type JobList } from '../actions/jobs.ts';
 import { addressOf, type PageAddress } from '../address.ts';
 import type { RequestError } from '../connection.ts';
@@ -229,6 +229,7 @@ interface ToolsProps extends ListProps {
 function Tools({ list, place, narrowing, isStream }: ToolsProps): JSX.Element | null {
   const { state, isReadable } = list.answer;
   const action = state === 'retrying' && h(RunAllButton, { ...list, narrowing });
+  const end = state === 'inProgress' && isReadable && h(EndAllButton, { ...list, narrowing });
   const removal =
     state !== 'inProgress' &&
     state !== 'finished' &&
@@ -241,7 +242,7 @@ function Tools({ list, place, narrowing, isStream }: ToolsProps): JSX.Element | 
         'div',
         { class: 'narrowing' },
         isReadable && narrowingFields(place, state),
-        h('div', { class: 'acts' }, action, removal),
+        h('div', { class: 'acts' }, action, end, removal),
       )
     : null;
 }

@@ -122,6 +122,26 @@ test('an operator removes a flood; the whole queue needs --all, and a filter nee
   });
 }, 60_000);
 
+test('--force also ends the running jobs of a key', async () => {
+  const broker = await SecureBroker.start();
+  onTestFinished(() => broker.stop());
+  const hooks = broker.client.jobs('hooks');
+  await hooks.create();
+  await hooks.add('x', { keys: ['acme'] });
+  const started = Promise.withResolvers<AbortSignal>();
+  await hooks.work((_, { signal }) => {
+    started.resolve(signal);
+    return new Promise((resolve) => signal.addEventListener('abort', resolve));
+  });
+  const signal = await started.promise;
+
+  const remove = (...flags: string[]) => broker.cli('group', 'remove-jobs', 'hooks', '--key', 'acme', ...flags);
+  expect((await remove()).stderr).toContain('in progress: 1; --force ends them');
+  expect((await remove('--force', '--state', 'waiting')).exit).toBe(2);
+  expect(await remove('--force')).toMatchObject({ exit: 0, stdout: 'hooks: 1 job of hooks removed\n', stderr: '' });
+  expect(signal.aborted).toBe(true);
+}, 60_000);
+
 test('delayed jobs of a topic that another group reads are removed only with --cancel-delayed', async () => {
   const broker = await SecureBroker.start();
   onTestFinished(() => broker.stop());

@@ -55,6 +55,7 @@ const ACTIONS = {
   previewReplay: reads(group, letters),
   previewRun: reads((t) => ({ ...both(t), narrowing: {} })),
   previewRemove: reads(...inState(REMOVABLE, { narrowing: {} })),
+  previewEnd: reads((t) => ({ ...both(t), narrowing: { key: t.key } })),
   previewRemoveDead: reads((t) => ({ ...group(t), filter: {} })),
   previewDeleteTopic: reads(topic),
 
@@ -66,6 +67,7 @@ const ACTIONS = {
   removeJob: changes(job),
   endJob: changes(job),
   removeJobs: changes(...inState(REMOVABLE, { jobs: [{ brokerName: 'a', place: [0, 1, 0, 0] }] })),
+  endJobs: changes((t) => ({ ...both(t), narrowing: { key: t.key } })),
   removeDead: changes(letters),
   setGroupSettings: changes((t) => ({ ...group(t), settings: { maxAttempts: 1 } })),
   pauseGroup: changes(group),
