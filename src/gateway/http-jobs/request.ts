@@ -2,15 +2,15 @@ import type { OwnCluster } from '../requests/own-brokers.ts';
 
 /** A proxy may put a prefix before it. */
 const PATH = /\/v1\/queues\/([^/]+)\/jobs(?:\/([^/]*)\/?)?$/;
-const VERB_PATH = /\/v1\/queues\/([^/]+)\/(?:(take|bulk)|attempts\/([^/]*)\/(renew|finish|fail|return))\/?$/;
+const VERB_PATH = /\/v1\/queues\/([^/]+)\/(?:(take|bulk|remove)|attempts\/([^/]*)\/(renew|finish|fail|return))\/?$/;
 
 export const PATHS =
-  '/v1/queues/QUEUE/ and then jobs, jobs/MSGID, bulk, take, or attempts/RECEIPT/ with renew, finish, fail or return';
+  '/v1/queues/QUEUE/ and then jobs, jobs/MSGID, bulk, remove, take, or attempts/RECEIPT/ with renew, finish, fail or return';
 
 /** A request waits for a leader for this long, as a producer's send does. */
 export const LEADER_WAIT_MS = 30_000;
 
-export type Verb = 'bulk' | 'take' | 'renew' | 'finish' | 'fail' | 'return';
+export type Verb = 'bulk' | 'remove' | 'take' | 'renew' | 'finish' | 'fail' | 'return';
 
 /** The parts of a URL, still with their escapes. */
 export interface JobRoute {

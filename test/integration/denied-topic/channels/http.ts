@@ -44,6 +44,7 @@ export const http: Channel = {
     take: consumes((t) => ({ path: pathOf(t, 'take', '&max=100') })),
     POST: changes((t) => ({ path: pathOf(t, 'jobs'), body: '{}' })),
     bulk: changes((t) => ({ path: pathOf(t, 'bulk'), body: '{"jobs":[{"body":1}]}' })),
+    remove: changes((t) => ({ path: pathOf(t, 'remove', '&all&force') })),
     DELETE: changes(...jobForms('DELETE', '&force=true')),
     renew: changes(attempt('renew')),
     finish: changes(attempt('finish'), attempt('finish?take=100')),
