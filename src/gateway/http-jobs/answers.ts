@@ -1,3 +1,5 @@
+import { counted } from '../../base/counted.ts';
+import type { AddedJob } from '../../client/results/types.ts';
 import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
 import type { HttpAnswer } from '../requests/messages.ts';
 
@@ -53,6 +55,12 @@ export function json(status: number, value: object, headers: Headers = {}): Http
 export function warningHeader(...warnings: readonly (string | undefined)[]): Headers {
   const text = warnings.filter((warning) => warning !== undefined).join('. Also, ');
   return text === '' ? {} : { 'ledgermq-warning': text.replace(/[^ -~]/g, '?') };
+}
+
+/** For warningHeader(). These jobs are stored, so the status of an error would make the client add them again. */
+export function runNowWarning(added: readonly AddedJob[]): string | undefined {
+  const errors = added.flatMap(({ runNowError }) => runNowError ?? []);
+  return errors[0] && `runNow has failed for ${counted(errors.length, 'stored job')}: ${errors[0].message}`;
 }
 
 /** An error in the form of RFC 9457. */

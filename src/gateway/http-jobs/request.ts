@@ -2,15 +2,16 @@ import type { OwnCluster } from '../requests/own-brokers.ts';
 
 /** A proxy may put a prefix before it. */
 const PATH = /\/v1\/queues\/([^/]+)\/jobs(?:\/([^/]*)\/?)?$/;
+const RUN_PATH = /\/v1\/queues\/([^/]+)\/jobs\/([^/]+)\/run\/?$/;
 const VERB_PATH = /\/v1\/queues\/([^/]+)\/(?:(take|bulk|remove)|attempts\/([^/]*)\/(renew|finish|fail|return))\/?$/;
 
 export const PATHS =
-  '/v1/queues/QUEUE/ and then jobs, jobs/MSGID, bulk, remove, take, or attempts/RECEIPT/ with renew, finish, fail or return';
+  '/v1/queues/QUEUE/ and then jobs, jobs/MSGID, jobs/MSGID/run, bulk, remove, take, or attempts/RECEIPT/ with renew, finish, fail or return';
 
 /** A request waits for a leader for this long, as a producer's send does. */
 export const LEADER_WAIT_MS = 30_000;
 
-export type Verb = 'bulk' | 'remove' | 'take' | 'renew' | 'finish' | 'fail' | 'return';
+export type Verb = 'bulk' | 'run' | 'remove' | 'take' | 'renew' | 'finish' | 'fail' | 'return';
 
 /** The parts of a URL, still with their escapes. */
 export interface JobRoute {
@@ -29,6 +30,9 @@ export function routeOf(url: string): JobRoute | null {
   const query = mark < 0 ? '' : url.slice(mark + 1);
   const [, queue, id] = PATH.exec(path) ?? [];
   if (queue !== undefined) return { queue, id, query };
+
+  const [, ofJob, msgId] = RUN_PATH.exec(path) ?? [];
+  if (ofJob !== undefined) return { queue: ofJob, verb: 'run', id: msgId, query };
 
   const [, name, ofQueue, receipt, verb = ofQueue] = VERB_PATH.exec(path) ?? [];
   return name === undefined ? null : { queue: name, verb: verb as Verb, id: receipt, query };

@@ -46,6 +46,7 @@ export const http: Channel = {
     bulk: changes((t) => ({ path: pathOf(t, 'bulk'), body: '{"jobs":[{"body":1}]}' })),
     remove: changes((t) => ({ path: pathOf(t, 'remove', '&all&force') })),
     DELETE: changes(...jobForms('DELETE', '&force=true')),
+    run: changes((t) => ({ path: pathOf(t, `jobs/${t.id}/run`) })),
     renew: changes(attempt('renew')),
     finish: changes(attempt('finish'), attempt('finish?take=100')),
     fail: changes(attempt('fail')),

@@ -31,7 +31,7 @@ test('the OpenAPI file has the options of each route', () => {
       const query = [...parameters, ...(operation.parameters ?? [])]
         .map(resolved)
         .filter((each) => each.in === 'query');
-      const route = path.includes('/jobs') ? method.toUpperCase() : (path.split('/').at(-1) as string);
+      const route = /\/jobs(\/\{msgId\})?$/.test(path) ? method.toUpperCase() : (path.split('/').at(-1) as string);
       described[route] = new Set([...(described[route] ?? []), ...query.map(({ name }) => name)]);
     }
   expect(described).toEqual(
@@ -54,6 +54,28 @@ test('a job keeps its bytes, options and trace, and Location leads to it behind 
   expect(Buffer.from(body).equals(message?.body as Uint8Array)).toBe(true);
   const found = await fetch(new URL(answer.headers.get('location') as string, url));
   expect(await found.json()).toEqual({ msgId, state: 'waiting' });
+}, 60_000);
+
+test('a waiting job, a new one and one of a bulk go next', async () => {
+  const jobs = client.jobs('urgent');
+  await jobs.create({ queues: 1 });
+  const [, late] = await jobs.addMany([{ body: 'old' }, { body: 'late' }]);
+  expect(await http(`POST urgent/jobs/${late?.msgId}/run`)).toMatchObject({ status: 204 });
+  expect(await http(`POST urgent/jobs/${NO_JOB}/run`)).toMatchObject({ status: 404 });
+  expect(await http('POST urgent/jobs?runNow', { body: '1' })).toMatchObject({ status: 201 });
+  expect(await http('POST urgent/jobs?runNow&delayMs=5', { body: '2' })).toMatchObject({ status: 400 });
+  const bulk = JSON.stringify({ jobs: [{ body: 'plain' }, { body: 'bulk', runNow: true }] });
+  expect(await http('POST urgent/bulk', { body: bulk })).toMatchObject({ status: 200 });
+
+  const ran: string[] = [];
+  await using _worker = await jobs.work((job) => void ran.push(job.text()), { concurrency: 1 });
+  await jobs.idle();
+  expect(ran).toEqual(['late', '1', 'bulk', 'old', 'plain']);
+
+  await client.admin().setGroupSettings('urgent', { order: 'queue' });
+  await jobs.pause();
+  expect(await http('POST urgent/bulk', { body: bulk })).toMatchObject({ status: 409 });
+  expect(await jobs.counts()).toMatchObject({ waiting: 0 });
 }, 60_000);
 
 test('requests with one key store one job', async () => {
