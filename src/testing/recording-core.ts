@@ -5,6 +5,8 @@ import { valueOfNote } from '../client/results/note-json.ts';
 import { Router } from '../client/router.ts';
 import { Warnings } from '../client/warnings.ts';
 import { checkRequest } from '../protocol/frame.ts';
+import type { LogLine } from '../protocol/operations/job-events.ts';
+import type { Note } from '../protocol/operations/notes.ts';
 import type { ReleasedJob } from '../protocol/operations/pops.ts';
 import { Op, type RequestOp, type Requests } from '../protocol/operations.ts';
 import type { TestedAttempt } from './test-job-types.ts';
@@ -38,7 +40,7 @@ export class RecordingCore extends ClientCore {
     checkRequest(op, body);
     // As at a broker, the first end counts.
     if (this.#recorded.state === undefined)
-      this.#recorded = { ...this.#recorded, ...effectOf({ op, body } as Request) };
+      this.#recorded = { ...this.#recorded, ...effectOf({ op, body } as Request, this.#recorded) };
 
     // Each kind of request finds its fields of a success here.
     const success: object = {
@@ -53,12 +55,16 @@ export class RecordingCore extends ClientCore {
   }
 }
 
-function effectOf({ op, body }: Request): Partial<TestedAttempt> {
+const linesOf = ({ json }: Note): string[] => (JSON.parse(json) as LogLine[]).map(([, text]) => text);
+
+function effectOf({ op, body }: Request, { lines = [] }: Partial<TestedAttempt>): Partial<TestedAttempt> {
   switch (op) {
     case Op.popAck:
     case Op.popAckRanges:
       return { state: 'finished' };
     case Op.popNotes: {
+      if (body.kind === 'log') return { lines: [...lines, ...body.notes.flatMap(linesOf)] };
+
       const value = valueOfNote(body.notes.at(-1)?.json);
       return body.kind === 'result' ? { state: 'finished', result: value } : { progress: value };
     }

@@ -41,4 +41,6 @@ export interface TestedAttempt {
   readonly backOff?: 'group' | 'key';
   /** The last progress that this attempt has stored. */
   readonly progress?: unknown;
+  /** The lines of `job.log()`, if there are any. */
+  readonly lines?: readonly string[];
 }

@@ -54,13 +54,20 @@ export class SharedRequests<Item> {
 
   /** Sends the items that need not wait for an earlier request. */
   send(): void {
-    while (this.#items.length > 0 && this.#requests.size < this.#sharing.maxRequests()) {
-      const request = this.#request().then(() => {
-        this.#requests.delete(request);
-        this.send();
-      });
-      this.#requests.add(request);
-    }
+    while (this.#items.length > 0 && this.#requests.size < this.#sharing.maxRequests()) this.#sendNext();
+  }
+
+  /** Sends all items, however many requests are unanswered. */
+  sendAll(): void {
+    while (this.#items.length > 0) this.#sendNext();
+  }
+
+  #sendNext(): void {
+    const request = this.#request().then(() => {
+      this.#requests.delete(request);
+      this.send();
+    });
+    this.#requests.add(request);
   }
 
   /** Resolves when all items have been answered. */

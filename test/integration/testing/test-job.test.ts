@@ -37,6 +37,7 @@ test.each<[string, JobHandler, TestJob, object]>([
   ],
   ['asks for more time', (job) => job.changeInvisibleTime(600_000), {}, { state: 'finished' }],
   ['reports progress', (job) => Promise.all([1, 2, 3].map(job.setProgress)), {}, { state: 'finished', progress: 3 }],
+  ['writes a line', (job) => job.log('page %d', 7), {}, { state: 'finished', lines: ['page 7'] }],
 ])('a handler that %s', async (_title, handler, job, ended) => {
   expect(await testJob(handler, job, WORKER)).toStrictEqual(ended);
 });

@@ -83,7 +83,9 @@ describe('warnings', () => {
       return lines;
     };
     const lines = await failing({});
-    expect(lines.some((line) => line.startsWith('ledgermq: consumer group g: Error: broken\n'))).toBe(true);
+    expect(lines).toContainEqual(
+      expect.stringMatching(/^ledgermq: consumer group g: attempt 1 at [0-9A-F]{32} has failed: Error: broken\n/),
+    );
     expect(lines.some((line) => line.includes('TOPIC_NOT_FOUND: no topic "orderz"'))).toBe(true);
     expect(await failing({ onError: () => {} })).toEqual([]);
   });
