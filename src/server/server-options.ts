@@ -22,6 +22,8 @@ export interface ServerOptions {
   /** Size of the hot tail; simulations use a small one. */
   readonly hotTail?: HotTailOptions;
   readonly indexFileSizes?: IndexFileSizes;
+  /** The log from which the journal of jobs is first built (storage/journal-start.ts). */
+  readonly firstJournalBytes?: number;
   /** See CommitLogOptions. */
   readonly holeWriteBytes?: number;
   /** See CommitLogOptions. @internal */

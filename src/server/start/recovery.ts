@@ -10,6 +10,7 @@ import { RepairService } from '../../replica/repair/repair-service.ts';
 import { MS_PER_HOUR } from '../broker-settings.ts';
 import type { GroupPeers } from '../cluster/group-peers.ts';
 import { DerivedStores } from '../storage/derived-files.ts';
+import { JournalStart, MAX_FIRST_REPLAY_BYTES } from '../storage/journal-start.ts';
 import { LevelGuard } from '../storage/level-guard.ts';
 import { segmentReuseOf } from '../storage/segment-reuse.ts';
 import type { Host, Storage } from './parts.ts';
@@ -35,6 +36,12 @@ export async function openState(host: Host): Promise<Pick<Storage, 'derived' | '
     budget: io.scheduler,
     ...(options.newestFeatureLevel === undefined ? {} : { newestFeatureLevel: options.newestFeatureLevel }),
   });
+  derived.journalStart = new JournalStart({
+    state: stateMachine,
+    segmentBytes: host.directory.segmentBytes,
+    // The log behind the newest snapshot is replayed, too.
+    maxReplayBytes: options.firstJournalBytes ?? MAX_FIRST_REPLAY_BYTES - config.snapshotIntervalBytes,
+  });
   return { derived, stateMachine };
 }
 
@@ -46,6 +53,8 @@ export async function openStorage(
 ): Promise<Storage> {
   const { config, io } = host;
   const { derived, stateMachine } = await openState(host);
+  if (host.directory.meta.formatVersion < LevelOf.jobHistory) await derived.dropOutdatedJournal();
+
   const repair = new RepairService({
     clock: io.clock,
     others: () => host.parts().peers?.otherVoters() ?? [],
