@@ -1,12 +1,11 @@
 import type { ErrorCode } from '../../protocol/errors.ts';
 import type { RequestBody } from '../../protocol/operations.ts';
-import type { RequestKey } from '../../protocol/request-key.ts';
 import type { BrokerContext } from '../context.ts';
 import type { PopReceipts } from '../pop/settling/pop-receipts.ts';
 import { isPostponed } from '../pop/settling/postponed.ts';
 import { type Checkpoint, Phase, type PhaseNumber } from '../pop/state/checkpoints.ts';
 import type { PopReceipt } from '../pop/state/commands.ts';
-import type { PendingCommands } from '../proposals/pending-commands.ts';
+import type { Asked, PendingCommands } from '../proposals/pending-commands.ts';
 import { refusalError } from '../refusals/causes.ts';
 import type { QueueState, TopicState } from '../topics/state/topics.ts';
 import { stateOfCheckpoint } from './job-state.ts';
@@ -43,12 +42,7 @@ export class EarlyRetries {
    * @returns whether the job is a retry that is due now, or was made due by this call
    * @throws LedgerError of a command
    */
-  async runOne(
-    group: string,
-    { topic, queueId }: QueueState,
-    offset: number,
-    key: RequestKey | null,
-  ): Promise<boolean> {
+  async runOne(group: string, { topic, queueId }: QueueState, offset: number, asked: Asked): Promise<boolean> {
     const { replica, state } = this.#context;
     const retry = (): Checkpoint | undefined => {
       const checkpoint = state.pop.queue(group, topic.id, queueId)?.checkpointWith(offset);
@@ -58,7 +52,7 @@ export class EarlyRetries {
     };
     const waiting = retry();
     const isEarly = waiting !== undefined && !this.#isDue(waiting);
-    if (isEarly && (await this.#start(topic, [[group, topic.id, queueId, waiting.id, offset]], key)) > 0) return true;
+    if (isEarly && (await this.#start(topic, [[group, topic.id, queueId, waiting.id, offset]], asked)) > 0) return true;
     const now = retry();
     return now !== undefined && this.#isDue(now);
   }
@@ -71,7 +65,7 @@ export class EarlyRetries {
     group: string,
     { topic, queueId }: QueueState,
     offsets: readonly number[],
-    key: RequestKey | null,
+    asked: Asked,
   ): Promise<boolean> {
     const { replica, state } = this.#context;
     const receipts = [...new Set(offsets)].flatMap((offset): PopReceipt[] => {
@@ -83,8 +77,9 @@ export class EarlyRetries {
     // Only the last command is remembered for the request. So a repeated one does what a lost leader has left undone.
     const last = receipts.splice(-1);
     let started = 0;
-    while (receipts.length > 0) started += await this.#start(topic, receipts.splice(0, PIECE), null, Phase.returned);
-    return started + (await this.#start(topic, last, key, Phase.returned)) > 0;
+    while (receipts.length > 0)
+      started += await this.#start(topic, receipts.splice(0, PIECE), { ...asked, key: null }, Phase.returned);
+    return started + (await this.#start(topic, last, asked, Phase.returned)) > 0;
   }
 
   /** @param upTo newestToken at the start @param only default: all @throws LedgerError of a command */
@@ -92,6 +87,7 @@ export class EarlyRetries {
     group: string,
     topic: TopicState,
     upTo: number,
+    asked: Asked,
     only?: Chosen,
   ): Promise<{ readonly started: number; readonly hasMore: boolean }> {
     const { clock, leadership, scheduler } = this.#context;
@@ -105,10 +101,10 @@ export class EarlyRetries {
         piece.push([group, topic.id, queueId, checkpoint.id, checkpoint.firstLeft()]);
       if (scheduler.shouldYield(1)) await scheduler.pause('request');
       if (piece.length < PIECE) continue;
-      started += await this.#start(topic, piece.splice(0), null);
+      started += await this.#start(topic, piece.splice(0), asked);
       if (clock.monotonicMs() >= endMs) return { started, hasMore: true };
     }
-    started += await this.#start(topic, piece, null);
+    started += await this.#start(topic, piece, asked);
     // A replica that has ceased to lead may have replaced its tables during the pass.
     return { started, hasMore: !leadership.ready };
   }
@@ -133,14 +129,14 @@ export class EarlyRetries {
   async #start(
     topic: TopicState,
     receipts: readonly PopReceipt[],
-    key: RequestKey | null,
+    asked: Asked,
     phase: PhaseNumber = Phase.failed,
   ): Promise<number> {
     const group = receipts[0]?.[0];
     if (group === undefined) return 0;
     const propose = (receipt: PopReceipt): Promise<ErrorCode | null> =>
       new Promise((done) =>
-        this.#commands.propose({ type: 'popChangePhase', receipt, invisibleMs: 0, phase }, done, [], { key }),
+        this.#commands.propose({ type: 'popChangePhase', receipt, invisibleMs: 0, phase }, done, [], asked),
       );
     const errors = await Promise.all(receipts.map(propose));
     this.#receipts.hastened(topic.name, group);

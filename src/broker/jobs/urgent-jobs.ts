@@ -12,13 +12,12 @@
  * key, so do the earlier jobs of that key. Urgency ends with the delivery.
  */
 import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
-import type { RequestKey } from '../../protocol/request-key.ts';
 import type { BrokerContext } from '../context.ts';
 import { isUnbounded } from '../controls/state/group-controls.ts';
 import { StateLimits } from '../limits.ts';
 import type { PopService } from '../pop/service.ts';
 import { placeOf } from '../pop/state/pop-queue.ts';
-import type { PendingCommands } from '../proposals/pending-commands.ts';
+import type { Asked, PendingCommands } from '../proposals/pending-commands.ts';
 import { refusalError } from '../refusals/causes.ts';
 import { LevelOf } from '../settings/state/feature-level.ts';
 import type { QueueState, TopicState } from '../topics/state/topics.ts';
@@ -75,11 +74,10 @@ export class UrgentJobs {
    * @returns false if the job no longer waits
    * @throws LedgerError TOO_MANY, and any error of a command
    */
-  async hasten(group: string, queue: QueueState, offset: number, key: RequestKey | null, actor = ''): Promise<boolean> {
+  async hasten(group: string, queue: QueueState, offset: number, asked: Asked): Promise<boolean> {
     const { commands, context, pops } = this.#parts;
     const { topic } = queue;
     const command = { type: 'popHasten', ...placeOf(group, queue), offset } as const;
-    const asked = { key, envelope: { actor, ids: [] } };
 
     for (;;) {
       const { error, index } = await new Promise<{ error: ErrorCode | null; index: number }>((resolve) =>

@@ -4,7 +4,7 @@ import { answer, type Reply, readCurrent, reportChange } from '../answers.ts';
 import { ANY_REQUEST, causeFor, type Subject } from '../refusals/causes.ts';
 import type { PlainCommand } from '../state/commands.ts';
 import type { StoredResult } from '../state/stored-result.ts';
-import type { CommandDone } from './pending-commands.ts';
+import { askedIn, type CommandDone } from './pending-commands.ts';
 
 export type Logged = readonly [event: EventName, fields: EventFields];
 
@@ -19,6 +19,8 @@ export interface Change<T> {
   readonly confirmsRefusal?: boolean;
   /** Remembered with the outcome: a repetition finds it in `before`. */
   readonly note?: readonly number[];
+  /** The histories of jobs name the requester. */
+  readonly namesUser?: boolean;
   /** The event gets the requester and the error, too. null: the request is too frequent for the log. */
   readonly logged: Logged | null;
   /** What the usual text of an error names. */
@@ -37,6 +39,7 @@ export function change<T>({
   command,
   confirmsRefusal,
   note = [],
+  namesUser = false,
   logged,
   subject = ANY_REQUEST,
   cause,
@@ -50,9 +53,10 @@ export function change<T>({
       else session.refuse(requestId, error, cause?.(error, results) ?? causeFor(context, session, error, subject));
     };
     if (commands.repeated(key, done)) return;
+    const asked = namesUser ? askedIn(session, key) : { key };
     answer(request, (): Reply<T> => {
       const decided = typeof command === 'function' ? command() : command;
-      if (typeof decided !== 'string') return () => commands.propose(decided, done, [], { key, note });
+      if (typeof decided !== 'string') return () => commands.propose(decided, done, [], { ...asked, note });
       const refuse = (): void => done(decided, [], 0, null);
       return confirmsRefusal === true ? () => readCurrent(context, session, requestId, refuse) : refuse;
     });

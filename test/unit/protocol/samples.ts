@@ -285,7 +285,6 @@ export const REQUESTS: { readonly [O in keyof Requests]: Requests[O] } = {
   [Op.jobQueueHealth]: { from: '', group: 'g', countsDelayed: true },
   [Op.jobHistory]: { topic: 't', group: 'g', id: '0'.repeat(32) },
   [Op.jobEvents]: { topic: 't', group: 'g', after: [5, 9], types: ['finished'], limit: 10, waitMs: 0 },
-  [Op.jobFailures]: { topic: 't', group: 'g', queueId: 0, offset: 7 },
   [Op.jobQueueList]: { from: '' },
   [Op.jobNote]: { topic: 't', group: 'g', id: '0'.repeat(32), kind: 'progress' },
   [Op.jobOutcomes]: { topic: 't', group: 'g', ids: ['0'.repeat(32)], wantsResults: true, waitMs: 0 },
@@ -567,7 +566,6 @@ export const RESPONSES: { readonly [O in Exclude<keyof Responses, SendOp>]: Resp
   },
   [Op.jobHistory]: { events: [{ type: 'started', timeMs: 5, attempt: 1, consumer: 'w' }], isComplete: true },
   [Op.jobEvents]: { events: [], next: [5, 9] },
-  [Op.jobFailures]: { failures: [{ timeMs: 5, worker: 'w', reason: 'Error: no' }] },
   [Op.jobQueueList]: { queues: [{ topic: 't', group: 'g', isRegistered: true }], next: 'h' },
   [Op.jobList]: {
     jobs: [

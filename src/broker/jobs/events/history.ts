@@ -1,93 +1,106 @@
-import { equalBytes } from '../../../base/bytes.ts';
-import { type MessageId, parseMessageId } from '../../../protocol/message-id.ts';
+/**
+ * # The history of one job
+ *
+ * `job-runs.ts` finds the places of the job, and reads their events from the journal. This file makes the answer of
+ * them. It adds what the journal does not have: when the job was stored, which its message says, and the texts, which
+ * lie in the log. The newest events are read first, so a long history costs no more than its answer holds.
+ */
 import { type EventRow, MAX_EVENTS } from '../../../protocol/operations/job-events.ts';
-import type { RequestBody, ResponseBody } from '../../../protocol/operations.ts';
-import type { QueueState, TopicState } from '../../topics/state/topics.ts';
-import { sightingsFor } from '../job-state.ts';
-import type { Sighting, Trace } from '../trace.ts';
-import { type Fact, inOrder } from './journal-reader.ts';
-import { type EventParts, isRemovedAt, journalOf, MAX_TEXT_BYTES, sizeOf } from './parts.ts';
-import { takenHash } from './state/taken-ids.ts';
-import { EventTexts } from './texts.ts';
+import type { ResponseBody } from '../../../protocol/operations.ts';
+import { LogRanges } from '../../pull/log-ranges.ts';
+import { LetterReasons } from '../../retries/letter-reasons.ts';
+import type { Sighting } from '../trace.ts';
+import type { JobRuns, Run } from './job-runs.ts';
+import { type Fact, inOrder, type JournalReader } from './journal-reader.ts';
+import { type EventParts, journalOf, MAX_TEXT_BYTES, sizeOf } from './parts.ts';
+import { errorOf } from './texts.ts';
 
-const ENDS: ReadonlySet<string> = new Set(['finished', 'deadLetter', 'skipped', 'removed']);
-
-/** Answers from the journal with the history of one job. */
-export class Histories {
+/** The history of one job in one group. Use one object for one request. */
+export class History {
   readonly #parts: EventParts;
+  readonly #runs: JobRuns;
+  readonly #group: string;
+  readonly #journal: JournalReader;
+  #isComplete: boolean;
 
-  constructor(parts: EventParts) {
+  constructor(parts: EventParts, runs: JobRuns, group: string) {
     this.#parts = parts;
+    this.#runs = runs;
+    this.#group = group;
+    this.#journal = journalOf(parts, group, runs.trace.topic);
+    this.#isComplete = runs.trace.isComplete;
   }
 
-  /** @throws LedgerError REPAIRING */
-  async of(
-    { group, id }: RequestBody<'jobHistory'>,
-    trace: Trace,
-    isRemoved: boolean,
-  ): Promise<ResponseBody<'jobHistory'>> {
-    const journal = journalOf(this.#parts, group, trace.topic);
-    const texts = new EventTexts(this.#parts.entries);
-    const seen = sightingsFor(group, trace).filter(({ queue }) => queue.topic === trace.topic);
-    const places = seen.length > 0 ? seen : await this.#formerPlaces(trace.topic, parseMessageId(id), texts);
+  /** @param isRemoved as the job's state says @throws LedgerError REPAIRING */
+  async read(isRemoved: boolean): Promise<ResponseBody<'jobHistory'>> {
+    const { scheduler } = this.#parts.context;
+    const runs = await this.#runs.of(this.#group);
+    const isHidden = isRemoved || runs.some((run) => run.isRemoved);
+
     const events: EventRow[] = [];
-    let isComplete = trace.isComplete && trace.storedPosition >= 0;
-
-    for (const { queue, offset, timeMs, isReplay, addedMs } of places.sort((a, b) => a.timeMs - b.timeMs)) {
-      const due = timeMs > addedMs && { dueAtMs: timeMs };
-      if (addedMs > 0) events.push({ type: isReplay ? 'retried' : 'added', timeMs: Math.min(addedMs, timeMs), ...due });
-      if (offset === null) continue;
-
-      const found = await journal.ofJob(queue.queueId, offset);
-      const resets = (await journal.resets(queue.queueId)).filter((reset) => reset.timeMs >= timeMs);
-      const facts = withResets(found.facts, resets, offset);
-      const isHidden = isRemoved || isRemovedAt(this.#parts, group, queue, offset);
-      isComplete &&= found.isComplete && facts.length <= MAX_EVENTS;
-      for (const fact of facts.slice(-MAX_EVENTS)) events.push(...(await texts.of(fact, isHidden)));
+    let bytes = 0;
+    for await (const event of this.#newestFirst(runs, isHidden)) {
+      bytes += sizeOf(event);
+      if (events.length === MAX_EVENTS || bytes > MAX_TEXT_BYTES)
+        return { events: events.reverse(), isComplete: false };
+      events.push(event);
+      if (scheduler.shouldYield()) await scheduler.pause('request');
     }
 
-    let bytes = 0;
-    const lastLeftOut = events.findLastIndex((event) => {
-      bytes += sizeOf(event);
-      return bytes > MAX_TEXT_BYTES;
-    });
-    const kept = events.slice(Math.max(lastLeftOut + 1, events.length - MAX_EVENTS));
-    return { events: kept, isComplete: isComplete && kept.length === events.length };
+    // A trim can overtake the reads, so the journal's start is asked for after them.
+    const { missingUntilMs } = this.#journal.start();
+    const isWhole = ({ sighting, isComplete }: Run): boolean => isComplete && (sighting?.timeMs ?? 0) > missingUntilMs;
+    return { events: events.reverse(), isComplete: this.#isComplete && runs.every(isWhole) };
   }
 
-  /** Where a job was whose message retention has deleted. */
-  async #formerPlaces(
-    topic: TopicState,
-    id: MessageId,
-    texts: EventTexts,
-  ): Promise<Pick<Sighting, 'queue' | 'offset' | 'timeMs' | 'addedMs' | 'isReplay'>[]> {
-    const range = {
-      fromTimeMs: 0,
-      toTimeMs: Number.MAX_SAFE_INTEGER,
-      beforePosition: Number.MAX_SAFE_INTEGER,
-      max: 4_096,
-    };
-    for (const position of (await this.#parts.ids.findKey(0, takenHash(id), range)).positions) {
-      const entry = await texts.at(position);
-      if (entry === null || !('topicId' in entry.command) || entry.command.topicId !== topic.id) continue;
-      for (const [queueId, offset, count, high, low] of entry.ids) {
-        if (id.low < low || id.low >= low + count || !equalBytes(high, id.high)) continue;
-        const queue = topic.queues[queueId] as QueueState;
-        return [{ queue, offset: offset + id.low - low, timeMs: 0, addedMs: 0, isReplay: false }];
+  async *#newestFirst(runs: readonly Run[], isHidden: boolean): AsyncGenerator<EventRow> {
+    const { heldBy, storedPosition } = this.#runs.trace;
+    if (heldBy !== undefined && storedPosition >= 0)
+      yield { type: 'added', timeMs: await this.#parts.entries.timeAt(storedPosition) };
+
+    const letters = this.#lettersWithoutEvent(runs);
+    for (const run of runs.toReversed()) {
+      for (const fact of (await this.#factsOf(run, run === runs.at(-1), isHidden)).toReversed()) {
+        yield* this.#deathsAfter(fact.timeMs, letters, isHidden);
+        yield* (await this.#runs.texts.of(fact, isHidden)).toReversed();
       }
+      yield* this.#deathsAfter(run.sinceMs, letters, isHidden);
+      if (run.sighting !== undefined) yield beginningOf(run.sighting, run.sinceMs);
     }
-    return [];
+    yield* this.#deathsAfter(0, letters, isHidden);
+  }
+
+  async #factsOf({ facts, queue, offset }: Run, isLast: boolean, isHidden: boolean): Promise<Fact[]> {
+    // A removal also marks the earlier runs of its job.
+    const shown = isLast ? facts : facts.filter(({ type }) => type !== 'removed');
+    if (isHidden || offset === null || facts[0] === undefined) return shown;
+
+    const lines = await this.#journal.linesOf(queue.queueId, offset, facts[0].timeMs);
+    this.#isComplete &&= lines.isComplete;
+    return inOrder([...shown, ...lines.facts]);
+  }
+
+  /** A dead letter outlasts the events of its job, and has its last error with it. */
+  #lettersWithoutEvent(runs: readonly Run[]): Sighting[] {
+    const deaths = runs.flatMap(({ facts }) => facts.filter(({ type }) => type === 'deadLetter'));
+    const known = new Set(deaths.map(({ timeMs }) => timeMs));
+    const letters = this.#runs.lettersOf(this.#group).filter(({ timeMs }) => !known.has(timeMs));
+    this.#isComplete &&= letters.length === 0;
+    return letters;
+  }
+
+  /** Takes the letters after a time from the end of the list, and makes their events. */
+  async *#deathsAfter(afterMs: number, letters: Sighting[], isHidden: boolean): AsyncGenerator<EventRow> {
+    const { context, reader } = this.#parts;
+    while ((letters.at(-1)?.timeMs ?? 0) > afterMs) {
+      const { offset, timeMs, attempts } = letters.pop() as Sighting & { offset: number };
+      const reasons = new LetterReasons(context, new LogRanges(context, reader));
+      const why = isHidden ? undefined : (await reasons.between(this.#group, offset, offset + 1)).get(offset);
+      yield { type: 'deadLetter', timeMs, attempt: attempts, ...(why && errorOf(why)) };
+    }
   }
 }
 
-/** Adds the resets that have skipped the job, or have made it run again. */
-function withResets(facts: readonly Fact[], resets: readonly Fact[], offset: number): Fact[] {
-  let hasEnded = false;
-  return inOrder([...facts, ...resets]).flatMap((fact): Fact[] => {
-    const hadEnded = hasEnded;
-    hasEnded = fact.type === 'reset' ? offset < fact.offset : ENDS.has(fact.type);
-    if (fact.type !== 'reset') return [fact];
-    if (hasEnded === hadEnded) return [];
-    return [hasEnded ? { ...fact, type: 'skipped' } : fact];
-  });
+function beginningOf({ isReplay, stored: { dueAtMs = 0 } }: Sighting, timeMs: number): EventRow {
+  return { type: isReplay ? 'retried' : 'added', timeMs, ...(dueAtMs > timeMs && { dueAtMs }) };
 }

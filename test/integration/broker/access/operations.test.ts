@@ -63,10 +63,6 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
     ['Sub Topic:t', 'Sub Group:g'],
     ['Sub Topic:t', 'Get Group:g'],
   ],
-  jobFailures: [
-    ['Sub Topic:t', 'Sub Group:g'],
-    ['Sub Topic:t', 'Get Group:g'],
-  ],
   jobCount: ['Pub', 'Sub', 'Get'].flatMap((action) =>
     ['Sub', 'Get'].map((own) => [`${action} Topic:t`, `${own} Group:g`]),
   ),

@@ -111,7 +111,7 @@ const READS = {
   moveJobsOut: reads((t) => ({ ...topic(t), stored: 0, pack: undefined })),
 
   jobState: reads(job, (t) => ({ ...job(t), group: '' })),
-  jobFailures: reads((t) => ({ ...spot(t), ...group(t) })),
+  jobHistory: reads(job),
   jobNote: reads(...['result', 'progress'].map((kind) => (t: Target) => ({ ...job(t), kind }))),
   jobOutcomes: reads((t) => ({ ...both(t), ids: [t.id] })),
   jobList: reads(
@@ -277,7 +277,7 @@ export const native: Channel = {
       'transactionGet',
       'transactionList',
       'jobState',
-      'jobFailures',
+      'jobHistory',
       'jobNote',
       'jobOutcomes',
       'jobList',

@@ -274,9 +274,11 @@ test('finished jobs are listed newest first, without those that retry or wait, a
   const { checkpoint } = await lists.pop({ maxMessages: 3 });
   await lists.ask(Op.popAck, { ...JOBS, receipts: [2, 3, 4].map((offset) => ({ queueId: 0, checkpoint, offset })) });
   expect(await lists.pages('finished', { limit: 2 })).toEqual([[4, 3], [2]]);
-  const failures = async (): Promise<unknown> =>
-    (await lists.ask(Op.jobFailures, { ...JOBS, queueId: 0, offset: 1 })).failures;
-  expect(await failures()).toMatchObject([{ reason: 'second', worker: 'w' }]);
+  const failures = async (): Promise<unknown> => {
+    const { events } = await lists.ask(Op.jobHistory, { ...JOBS, id: formatMessageId({ high: idHigh, low: 1 }) });
+    return events.filter(({ type }) => type === 'failed');
+  };
+  expect(await failures()).toMatchObject([{ reason: 'second', consumer: 'w' }]);
   await lists.trim();
   expect(await failures()).toEqual([]);
 });

@@ -125,7 +125,6 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
   [Op.jobQueueList]: 'reads',
   [Op.jobHistory]: 'reads',
   [Op.jobEvents]: 'reads',
-  [Op.jobFailures]: 'reads',
   [Op.jobQueueHealth]: 'reads',
   [Op.jobNote]: 'reads',
   [Op.jobOutcomes]: 'reads',

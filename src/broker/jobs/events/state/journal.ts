@@ -1,3 +1,22 @@
+/**
+ * # The journal: what apply has done to jobs
+ *
+ * The log has requests, and only apply knows their outcomes: a take can be fenced, a receipt can have expired, and a
+ * redelivery names no offsets. So apply writes down what it has done, in files that are derived from the log like the
+ * indexes. The journal is no part of the state, and no replicated file reads it. It has no text of a user: errors, lines
+ * and names stay in the log, and an item has the position of their entry.
+ *
+ * An *item* says that one entry has done one thing to some jobs of a *block* of 32 offsets. Say that a worker takes the
+ * offsets 30 to 33, fails 31, and finishes the others with one acknowledgement. That makes five items:
+ *
+ *     started   block 0, offsets 30 and 31        started   block 1, offsets 32 and 33
+ *     failed    block 0, offset 31
+ *     finished  block 0, offset 30                finished  block 1, offsets 32 and 33
+ *
+ * The items lie in the order of the log, which serves the readers of a queue's events. Each item is also in a *chain*,
+ * which a hash finds. The history of offset 31 reads the three items in the chain of block 0, however many jobs the
+ * queue has had. `../journal-reader.ts` has the reads.
+ */
 import { hash } from 'node:crypto';
 import { readU16, readU32, readU53, writeU16, writeU32, writeU53 } from '../../../../base/bytes.ts';
 import { JOURNAL_EVENTS, type JournalEvent } from '../../../../protocol/operations/job-events.ts';
@@ -6,17 +25,19 @@ import type { Checkpoint } from '../../../pop/state/checkpoints.ts';
 import type { PopQueueAddress } from '../../../pop/state/pop-queue.ts';
 import type { JournalStore } from '../../../ports.ts';
 
-/** Neighbouring offsets that share a chain of the index, and can share an item. */
+/** Neighbouring offsets that share a chain, and can share an item. */
 export const BLOCK = 32;
 /** A job queue has a mark in each such period in which it has an event. */
 export const MARK_MS = 1_000;
-/** In place of a block: the chain of a queue's resets, and that of its progress, which nobody reads by job. */
-export const Chain = { resets: -1, progress: -2 } as const;
+/** The group under which the journal has the events of delayed jobs, which concern all groups of their topic. */
+export const EVERY_GROUP = '';
 
 const Field = { topicId: 0, group: 4, queueId: 10, base: 12, mask: 20, heldMs: 24, attempt: 28, type: 30 } as const;
 export const JOURNAL_PAYLOAD_BYTES = 32;
 const OWNER_BYTES = Field.queueId;
 const MAX_OWNERS = 10_000;
+/** The kinds of chains. Their numbers enter the hashes, so they are part of the files' format. */
+const Chain = { block: 0, lines: 1, progress: 2, resets: 3 } as const;
 
 /** One thing that one entry has done to some jobs of a block. */
 export interface JournalItem {
@@ -27,13 +48,14 @@ export interface JournalItem {
   readonly mask: number;
   /** From 1; 0: no attempt is concerned. */
   readonly attempt: number;
-  /** For the end of an attempt: the time since its delivery. */
+  /** The time since the attempt's delivery. */
   readonly heldMs: number;
 }
 
 /** A consumer group in a topic. */
 export class Owner {
   readonly bytes: Uint8Array = new Uint8Array(OWNER_BYTES);
+  /** Also the chain of its marks. */
   readonly hash: number;
   markedPeriod = -1;
 
@@ -43,8 +65,29 @@ export class Owner {
     this.hash = (readU32(this.bytes, Field.group) ^ Math.imul(topicId, 0x9e3779b1)) >>> 0;
   }
 
-  chainOf(queueId: number, block: number): number {
-    return (this.hash ^ Math.imul(queueId + 1, 0x85ebca6b) ^ Math.imul(block >>> 0, 0xc2b2ae35)) >>> 0;
+  /** Has all events of a job and its neighbours, apart from those of the chains below. */
+  blockChain(queueId: number, offset: number): number {
+    return this.#chain(Chain.block, queueId, Math.floor(offset / BLOCK));
+  }
+
+  /** Each job has its own, so that a handler with many lines does not slow down the histories of its neighbours. */
+  lineChain(queueId: number, offset: number): number {
+    return this.#chain(Chain.lines, queueId, offset);
+  }
+
+  /** A reset can pass millions of jobs, so it has one item, and each history works out what it did to its job. */
+  resetChain(queueId: number): number {
+    return this.#chain(Chain.resets, queueId, 0);
+  }
+
+  /** No read follows these. Each entry has its own, because a long chain would slow down the others in its slot. */
+  progressChain(position: number): number {
+    return this.#chain(Chain.progress, 0, position);
+  }
+
+  #chain(kind: number, queueId: number, number: number): number {
+    const ofQueue = Math.imul((kind << 16) + queueId + 1, 0x85ebca6b);
+    return (this.hash ^ ofQueue ^ Math.imul(number >>> 0, 0xc2b2ae35)) >>> 0;
   }
 
   /** @returns null for a mark, and for the item of another owner */
@@ -63,19 +106,16 @@ export class Owner {
   }
 }
 
-/**
- * # The journal: what apply has done to jobs
- *
- * The log has what was asked for, and only apply knows what came of it: a take can be fenced, a receipt can have
- * expired, and a redelivery names no offsets. So apply writes it down, in a file that is derived from the log like the
- * indexes. It is no part of the state, and nothing that is replicated may read it. Texts stay in the log.
- */
+type JournalSink = Pick<JournalStore, 'putEvent'>;
+
+/** Writes the journal. Apply reports single jobs, and this class joins neighbours with equal events into items. */
 export class JobJournal {
-  /** Notified of the items of an entry. */
+  /** Notified of each item. */
   onEvent: ((owner: Owner) => void) | null = null;
-  readonly #store: JournalStore;
+  readonly #store: JournalSink;
   readonly #owners = new Map<string, Owner>();
   readonly #payload = new Uint8Array(JOURNAL_PAYLOAD_BYTES);
+  // The entry that is being applied.
   #position = 0;
   #timeMs = 0;
   // The item that is being gathered.
@@ -86,7 +126,7 @@ export class JobJournal {
   #attempt = 0;
   #heldMs = 0;
 
-  constructor(store: JournalStore) {
+  constructor(store: JournalSink) {
     this.#store = store;
   }
 
@@ -95,42 +135,58 @@ export class JobJournal {
     return this.#owners.getOrInsertComputed(`${topicId} ${group}`, () => new Owner(group, topicId));
   }
 
-  /** After a restore, the files may have lost the marks. */
+  /** Forgets which periods have marks: after a restore, the files may have lost them. */
   clear(): void {
     this.#owners.clear();
   }
 
+  /** Must be called at the start of each entry. */
   begin({ position, logTimeMs }: AppliedEntry): void {
     this.#position = position;
     this.#timeMs = logTimeMs;
   }
 
-  /** @param checkpoint that of the attempt, if the event belongs to one */
+  /**
+   * @param offset of the job; for a reset, the one at which the group continues
+   * @param checkpoint that of the attempt, if the event belongs to one
+   */
   add(type: JournalEvent, place: PopQueueAddress, offset: number, checkpoint?: Checkpoint): void {
     const attempt = checkpoint === undefined ? 0 : checkpoint.attempts + 1;
-    const sinceMs = checkpoint?.delivery.sinceMs || this.#timeMs;
-    const heldMs = (type === 'lost' ? (checkpoint?.invisibleUntilMs ?? 0) : this.#timeMs) - sinceMs;
+    const heldMs = checkpoint === undefined ? 0 : this.#heldMsOf(type, checkpoint);
+    const base = offset - (offset % BLOCK);
+
     const last = this.#place;
-    const isSamePlace = last?.queueId === place.queueId && last.topicId === place.topicId && last.group === place.group;
-    const isSame = isSamePlace && type === this.#type && attempt === this.#attempt && heldMs === this.#heldMs;
-    if (!isSame || offset < this.#base || offset >= this.#base + BLOCK) {
+    const isSameQueue = last?.queueId === place.queueId && last.topicId === place.topicId && last.group === place.group;
+    const isSameEvent = type === this.#type && attempt === this.#attempt && heldMs === this.#heldMs;
+    if (!isSameQueue || !isSameEvent || base !== this.#base || type === 'log') {
       this.flush();
       this.#place = place;
       this.#type = type;
-      this.#base = offset - (offset % BLOCK);
+      this.#base = base;
       this.#attempt = attempt;
       this.#heldMs = heldMs;
     }
-    this.#mask |= 1 << (offset - this.#base);
+    this.#mask |= 1 << (offset - base);
   }
 
-  /** For each unfinished job of the checkpoint below `end`. */
-  addLeft(type: JournalEvent, place: PopQueueAddress, checkpoint: Checkpoint, end = checkpoint.endOffset): void {
-    for (let offset = checkpoint.firstLeft(); offset < end; offset++)
+  /** The same for each unfinished job of the checkpoint within [from, to). */
+  addLeft(
+    type: JournalEvent,
+    place: PopQueueAddress,
+    checkpoint: Checkpoint,
+    from = 0,
+    to = checkpoint.endOffset,
+  ): void {
+    for (let offset = Math.max(from, checkpoint.firstLeft()); offset < to; offset++)
       if (!checkpoint.isAcked(offset)) this.add(type, place, offset, checkpoint);
   }
 
-  /** Must be called at the end of each entry. */
+  /** A delayed job has no offset yet. The position of its batch stands for that, and its index there for the queue. */
+  addDelayed(type: 'hastened' | 'removed', topicId: number, position: number, messageIndex: number): void {
+    this.add(type, { group: EVERY_GROUP, topicId, queueId: messageIndex }, position);
+  }
+
+  /** Writes the item that is being gathered. Must be called at the end of each entry. */
   flush(): void {
     if (this.#place === null) return;
     const { group, topicId, queueId } = this.#place;
@@ -148,12 +204,32 @@ export class JobJournal {
     writeU32(payload, Field.heldMs, Math.min(this.#heldMs, 0xffff_ffff));
     writeU16(payload, Field.attempt, Math.min(this.#attempt, 0xffff));
     writeU16(payload, Field.type, JOURNAL_EVENTS.indexOf(this.#type));
-    const apart = this.#type === 'reset' ? Chain.resets : Chain.progress;
-    const block = this.#type === 'reset' || this.#type === 'progress' ? apart : this.#base / BLOCK;
-    this.#store.putEvent(owner.chainOf(queueId, block), this.#position, this.#timeMs, payload);
+    this.#store.putEvent(this.#chainIn(owner, queueId), this.#position, this.#timeMs, payload);
 
     this.#place = null;
     this.#mask = 0;
     this.onEvent?.(owner);
+  }
+
+  /** An attempt whose worker has not reported ended with its reservation, although a later entry records that. */
+  #heldMsOf(type: JournalEvent, { delivery, invisibleUntilMs, isHeld }: Checkpoint): number {
+    if (delivery.sinceMs === 0 || !isHeld) return 0;
+    const mayBeUnreported = type === 'lost' || type === 'deadLetter';
+    const endMs = mayBeUnreported ? Math.min(invisibleUntilMs, this.#timeMs) : this.#timeMs;
+    return Math.max(0, endMs - delivery.sinceMs);
+  }
+
+  #chainIn(owner: Owner, queueId: number): number {
+    switch (this.#type) {
+      case 'log':
+        // Such an item has one job, so its mask has one bit.
+        return owner.lineChain(queueId, this.#base + BLOCK - 1 - Math.clz32(this.#mask));
+      case 'progress':
+        return owner.progressChain(this.#position);
+      case 'reset':
+        return owner.resetChain(queueId);
+      default:
+        return owner.blockChain(queueId, this.#base);
+    }
   }
 }

@@ -1,7 +1,10 @@
 import * as fc from 'fast-check';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
+import { formatMessageId } from '../../../../../src/protocol/message-id.ts';
 import type { PopRequest, PopResponse, ReleasedJob } from '../../../../../src/protocol/operations/pops.ts';
 import { Op, type ResponseBody } from '../../../../../src/protocol/operations.ts';
+import { batchIdHigh } from '../../../../../src/protocol/record-batch.ts';
+import { makeBatch } from '../../../../tools/support/fake-broker.ts';
 import { INVISIBLE_MS, offsetsOf, PopBroker, placesOf } from '../../../../tools/support/pop-broker.ts';
 
 const PLACE = { group: 'g', topic: 'T' };
@@ -44,10 +47,13 @@ class Worker extends PopBroker {
     expect(this.release(jobs, () => ({ invisibleMs, reason: 'down' }))).toEqual(jobs.map(() => 0));
   }
 
-  async errorsOf({ queueId, offset }: Job): Promise<string[]> {
-    const id = this.request(this.worker, Op.jobFailures, { ...PLACE, queueId, offset });
-    const { failures } = await this.answer<ResponseBody<'jobFailures'>>(this.worker, id);
-    return failures.map(({ reason }) => reason);
+  /** @param low of the job's id */
+  async errorsOf(low: number): Promise<string[]> {
+    const id = formatMessageId({ high: batchIdHigh(makeBatch({}), 0), low });
+    const requestId = this.request(this.worker, Op.jobHistory, { ...PLACE, id });
+    await vi.waitUntil(() => this.worker.answers.has(requestId), { interval: 1 });
+    const { events } = await this.answer<ResponseBody<'jobHistory'>>(this.worker, requestId);
+    return events.flatMap(({ reason }) => reason ?? []);
   }
 
   /** @param upTo missing: the request only tells it */
@@ -184,8 +190,10 @@ describe('failures that share an entry', () => {
     const errors = broker.release(jobs, (job) => (job === stale ? { invisibleMs: 0, reason: 'late' } : endOf(job)));
     expect(errors.map((error) => error !== 0)).toEqual([true, ...others.map(() => false)]);
     broker.release(await broker.take(), endOf);
-    for (const job of jobs)
-      expect(await broker.errorsOf(job)).toEqual([1, 0].map((attempt) => `${nameOf(job)} in attempt ${attempt}`));
+    for (const job of jobs) {
+      const expected = [0, 1].map((attempt) => `${nameOf(job)} in attempt ${attempt}`);
+      expect(await broker.errorsOf(2 * job.queueId + job.offset)).toEqual(expected);
+    }
   });
 
   test('cannot be acknowledged with their old receipts', async () => {
