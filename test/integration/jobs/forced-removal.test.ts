@@ -1,6 +1,7 @@
 /** removeAll() with `force`, as an application sees it. `TEST_SEEDS=1-200` runs more seeds. */
 import { DatabaseSync } from 'node:sqlite';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { WorkerNotices } from '../../../src/broker/jobs/removal/worker-notices.ts';
 import { openCore } from '../../../src/client/open-core.ts';
 import { answerAction } from '../../../src/dashboard/answers/dispatch.ts';
 import { clusterOf } from '../../../src/dashboard/cluster.ts';
@@ -257,6 +258,30 @@ test('in a backlog of 100,000 jobs, the running ones end first', () =>
     const steps: number[] = [];
     const { removed } = await queue.removeAll({ ...CANCEL, onProgress: (soFar) => steps.push(soFar.removed) });
     expect([steps[0], removed, await jobsLeft(queue)]).toEqual([1, 50_000, 50_000]);
+  }));
+
+test('if the leader fails before it has told the worker, the next one does', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const queue = await queueIn(cluster.client(), 'pages');
+    const ends: string[] = [];
+    await queue.work(async () => {
+      await cluster.sleep(20_000);
+      ends.push(await codeOf(queue.add('page', { ...OF_KEY, delayMs: HOUR_MS })));
+    });
+    await queue.add('split', OF_KEY);
+    await cluster.sleep(100);
+
+    const silent = vi.spyOn(WorkerNotices.prototype, 'telling');
+    silent.mockImplementationOnce((_subject, _needsAnswers, revoke) => revoke().then(() => new Promise(() => {})));
+    onTestFinished(() => silent.mockRestore());
+    const removal = cluster.client().jobs('pages').removeAll(CANCEL);
+    await cluster.sleep(1_000);
+    cluster.kill('a');
+    cluster.start('a');
+
+    expect(await removal).toEqual({ removed: 0, isLowerBound: true, running: 0, failed: [] });
+    await cluster.sleep(20_000);
+    expect([ends, await jobsLeft(queue)]).toEqual([['RECEIPT_EXPIRED'], 0]);
   }));
 
 test.each(SEEDS)('seed %i: chains in three broker groups end, although a leader fails during the call', (seed) =>
