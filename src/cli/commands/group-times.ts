@@ -1,6 +1,7 @@
 import type { Command } from 'commander';
 import { counted } from '../../base/counted.ts';
-import { jobTimes, type TimeSpread } from '../../client/admin/job-times.ts';
+import { jobTimes } from '../../client/admin/job-times.ts';
+import type { TimeSpread } from '../../client/admin/job-times-types.ts';
 import { jobTimeText } from '../../dashboard/texts/time-texts.ts';
 import { AdminSession } from '../connection/admin-session.ts';
 import type { Context } from '../context.ts';

@@ -1,4 +1,5 @@
 import { MAX_LISTED_JOBS } from '../../protocol/operations/job-lists.ts';
+import type { TagTimes, TimeSpread } from './job-times-types.ts';
 import type { FailedGroup } from './every-group.ts';
 import type { GroupPort } from './group-port.ts';
 import type { JobPage, ListedJob } from './job-list-types.ts';
@@ -12,26 +13,6 @@ export interface TimesExtent {
 }
 
 const EXTENT: TimesExtent = { jobs: 10_000, readMs: 10_000 };
-
-/** The distribution of one time over some jobs, in ms. Each number is the time of a real job. */
-export interface TimeSpread {
-  readonly median: number;
-  /** 95 % of the jobs have at most this time. */
-  readonly p95: number;
-  readonly max: number;
-}
-
-/** The times of the finished jobs with one tag. */
-export interface TagTimes {
-  /** undefined: the jobs without a tag. */
-  readonly tag: string | undefined;
-  /** Number of jobs that the times describe. */
-  readonly jobs: number;
-  /** From entering the queue to the delivery of the last attempt. */
-  readonly waitedMs: TimeSpread;
-  /** From that delivery to the worker's report. */
-  readonly durationMs: TimeSpread;
-}
 
 /** The result of times(). */
 export interface QueueTimes {

@@ -10,6 +10,7 @@ import {
   previewRun,
   removeJob,
   removeJobs,
+  rerunJob,
   runJob,
   runRetries,
 } from '../actions/jobs.ts';
@@ -35,6 +36,7 @@ import { partsPage } from './parts.ts';
 import { queuesPage } from './queues.ts';
 import { schedulesPage } from './schedules.ts';
 import { searchPage } from './search.ts';
+import { timesPage } from './times.ts';
 import { topicPage, topicsPage } from './topics.ts';
 
 const PAGES: { readonly [P in PageName]: (sources: Sources, query: Query) => Promise<Pages[P]> } = {
@@ -44,6 +46,7 @@ const PAGES: { readonly [P in PageName]: (sources: Sources, query: Query) => Pro
   group: groupPage,
   jobs: jobsPage,
   failures: failuresPage,
+  times: timesPage,
   parts: partsPage,
   topics: topicsPage,
   topic: topicPage,
@@ -70,6 +73,7 @@ const ACTIONS: {
   replay,
   previewRun,
   runJob,
+  rerunJob,
   runRetries,
   removeJob,
   endJob,

@@ -276,6 +276,8 @@ export interface Actions {
   };
   /** Removes a job even if a worker runs it. Refused as `removeJob`. */
   readonly endJob: Actions['runJob'];
+  /** Adds a copy of a finished job. */
+  readonly rerunJob: Actions['runJob'];
   /** Finds the jobs of a list, for `removeJobs`. */
   readonly previewRemove: SearchStep<
     JobQueue & { readonly state: RemovableState; readonly narrowing: JobNarrowing },

@@ -1,3 +1,4 @@
+import type { TagTimes } from '../../client/admin/job-times-types.ts';
 import type { JobState, JobWait } from '../../client/results/job-state.ts';
 import type { ListedState } from '../../protocol/operations/job-lists.ts';
 import type { PageBase, Rows } from './common.ts';
@@ -19,8 +20,11 @@ export interface JobRow {
   readonly priority: number | null;
   /** null: the body is damaged. */
   readonly bodyStart: BodyStart | null;
-  /** When it entered its queue; or was delivered, stored with a delay, or became a dead letter. */
+  /** When it entered its queue; or was delivered, stored with a delay, or became a dead letter, or finished. */
   readonly sinceMs: number;
+  /** Of a finished job: the time until its last attempt, and the length of that attempt. */
+  readonly waitedMs?: number;
+  readonly durationMs?: number;
   readonly attempts: number;
   readonly dueMs: number | null;
   /** The worker that has it, or that made its last attempt. */
@@ -62,6 +66,23 @@ export interface FailuresPage extends PageBase {
   /** The most frequent ones first. “…” stands for words that differ from job to job. */
   readonly errors: readonly Frequent[];
   readonly workers: readonly Frequent[];
+}
+
+export interface TimesRow extends Omit<TagTimes, 'tag'> {
+  /** Users' text; null: the jobs without a tag. */
+  readonly tag: string | null;
+}
+
+/** How long the last finished jobs of a group in one topic have waited and run. */
+export interface TimesPage extends PageBase {
+  /** false: the viewer may not read the topic, and gets no rows. */
+  readonly isReadable: boolean;
+  /** When the earliest of the jobs finished; null if there is none. */
+  readonly sinceMs: number | null;
+  readonly jobs: number;
+  readonly tagCount: number;
+  /** The most frequent tags, the one with the most jobs first. */
+  readonly rows: readonly TimesRow[];
 }
 
 /** A job that another one waits for. */

@@ -1,10 +1,8 @@
 import type { EventRow } from '../../protocol/operations/job-events.ts';
 import { formatDuration } from './format.ts';
+import { FINEST_MS } from './time-texts.ts';
 
 export const INCOMPLETE_HISTORY = 'Earlier events are missing: they were deleted, or there were too many.';
-
-/** A duration includes the short wait of a job that was fetched ahead, so finer figures would mislead. */
-const FINEST_MS = 100;
 
 const HEADLINES: { readonly [Type in EventRow['type']]: string } = {
   added: 'added',

@@ -109,6 +109,7 @@ test('the overview and the page of jobs begin with the incidents', PATIENT, asyn
 test('a finished job has its errors, its progress and its result', PATIENT, async () => {
   await open('jobs/reports?state=finished');
   await page.getByRole('cell', { name: '{"pages":12}' }).waitFor();
+  await page.getByRole('table', { name: 'Times by tag' }).waitFor();
   await look('finished');
   await page.getByRole('link', { name: 'march' }).click();
   await page.getByRole('heading', { name: 'reports / Job' }).waitFor();

@@ -197,6 +197,29 @@ test('the finished jobs come newest first over all queues, and a dead letter is 
   expect(delivered).toEqual(expect.arrayContaining([...first, ...(await jobKeys())]));
 });
 
+test('the times of a tag lead to its finished jobs, and one of those runs again', PATIENT, async () => {
+  await page.goto(`${origin}/#/jobs/sender?state=finished`);
+  const tag = page.getByRole('table', { name: 'Times by tag' }).getByRole('link', { name: 'order.paid' });
+  await tag.waitFor();
+  await takePictures(page, 'jobs-finished');
+  expect(await violations(page)).toEqual([]);
+  await page.setViewportSize({ width: 390, height: 800 });
+  await takePictures(page, 'jobs-finished-narrow');
+  await page.setViewportSize(WIDE);
+
+  await tag.click();
+  const rows = page.getByRole('table', { name: 'Finished' }).locator('tbody tr');
+  await expect.poll(() => rows.filter({ hasText: 'order.paid' }).count(), PATIENT).toBe(10);
+  const [key] = await jobKeys();
+  await rows.first().getByRole('button', { name: 'Run again…' }).click();
+  await takePictures(page, 'jobs-rerun', false);
+  await page.getByRole('button', { name: 'Run 1 job again' }).click();
+  await page.getByText('The job is added again').waitFor();
+  // The queue is paused.
+  await tab('Waiting').click();
+  await expect.poll(jobKeys, PATIENT).toEqual([key]);
+});
+
 test(
   'the messages of a topic begin with its delayed ones, and a finished job is not called waiting',
   PATIENT,

@@ -27,11 +27,12 @@ const flagsOf = ({ group, answer }: Omit<OneJob, 'job'>): string =>
 /** The dialogs cancel a delayed job for all groups, so the commands in their place must do that, too. */
 export const cancelFlagOf = (state: JobsPage['state']): string => (state === 'delayed' ? ' --cancel-delayed' : '');
 
-/** “Run now”, “Remove” and “End”, as far as the state of the list allows them. */
+/** “Run now”, “Remove”, “End” and “Run again”, as far as the state of the list allows them. */
 export function JobButtons({ job, isSmall, ...list }: OneJob & { readonly isSmall: boolean }): JSX.Element {
   const { answer } = list;
   const button = { answer, isSmall };
   if (answer.state === 'inProgress') return h('div', { class: 'acts' }, h(EndButton, { ...list, job, isSmall }));
+  if (answer.state === 'finished') return h('div', { class: 'acts' }, h(RerunButton, { ...list, job, isSmall }));
   return h(
     'div',
     { class: 'acts' },
@@ -64,6 +65,17 @@ function EndButton({ isSmall, ...props }: OneJob & { readonly isSmall: boolean }
     action: 'endJob',
     command: `ledgermq message remove ${props.job.msgId} ${flagsOf(props)} --force`,
     dialog: (onClose) => h(EndDialog, { ...props, onClose }),
+  });
+}
+
+function RerunButton({ isSmall, ...props }: OneJob & { readonly isSmall: boolean }): JSX.Element {
+  return h(ActionButton, {
+    answer: props.answer,
+    isSmall,
+    label: 'Run again…',
+    action: 'rerunJob',
+    command: `ledgermq message rerun ${props.job.msgId} ${flagsOf(props)}`,
+    dialog: (onClose) => h(RerunDialog, { ...props, onClose }),
   });
 }
 
@@ -104,6 +116,28 @@ function RunDialog({ job, ...props }: OneJob & Pick<ListDialogProps, 'onClose'>)
       answer.state === 'delayed'
         ? 'The job enters its queue now. Other groups that read the topic get it early, too.'
         : RETRY_TEXT,
+    ),
+    factsOf(job),
+    h(Failed, { error }),
+  );
+}
+
+function RerunDialog({ job, ...props }: OneJob & Pick<ListDialogProps, 'onClose'>): JSX.Element {
+  const { group, answer, onClose } = props;
+  const { isRunning, error, run } = useAction();
+  const start = (): void =>
+    run('rerunJob', { group, topic: answer.topic, msgId: job.msgId }, ({ message }) =>
+      finish(props, { text: message, severity: 'good' }),
+    );
+  return h(
+    Dialog,
+    { title: 'Run a job again', onClose, buttons: mainButton('Run 1 job again', isRunning, start) },
+    h(
+      'p',
+      null,
+      'This adds a copy with a new id, which only the group ',
+      h(Name, { text: group }),
+      ' gets. Its handler does all its work a second time.',
     ),
     factsOf(job),
     h(Failed, { error }),

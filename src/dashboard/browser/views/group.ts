@@ -17,6 +17,7 @@ import { Controls, PauseButton, RemedyButton } from './group-controls.ts';
 import { PacePlots } from './group-pace.ts';
 import { PopConsumers } from './group-pops.ts';
 import { QueueTiles, StreamTiles } from './group-tiles.ts';
+import { Times } from './job-times.ts';
 import { Jobs, shownTopic, TopicChoice } from './jobs.ts';
 import { Health, severityOf } from './queues.ts';
 
@@ -99,6 +100,13 @@ export function GroupView(props: ViewProps<'group'>): JSX.Element {
     isNarrow && tiles,
     pop !== null && hasJobs ? h(Panel, { title: 'Jobs', tools: h(TopicChoice, props) }, h(Jobs, props)) : null,
     !isNarrow && tiles,
+    pop !== null && hasJobs
+      ? h(
+          Folded,
+          { title: 'Times by tag', isLinked: place.query['state'] === 'finished' },
+          h(Times, { group, topic: shownTopic(answer, place), path: place.path }),
+        )
+      : null,
     answer.filters.length === 0 ? null : h(Filters, { filters: answer.filters }),
     h(EvidencePanels, answer),
     h(PacePlots, { page: answer }),

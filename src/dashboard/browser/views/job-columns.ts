@@ -3,6 +3,7 @@ import type { BrokerPlace } from '../../api/common.ts';
 import type { JobRow, JobsPage } from '../../api/jobs.ts';
 import { formatCount, formatDuration } from '../../texts/format.ts';
 import { awaitedText, withoutStack } from '../../texts/job-texts.ts';
+import { jobTimeText } from '../../texts/time-texts.ts';
 import { BODY_COLUMN } from '../body-start.ts';
 import { Label, Link, Name, Time, TimeTitle } from '../elements.ts';
 import type { Column } from '../list.ts';
@@ -14,6 +15,10 @@ const ID_DIGITS = 6;
 
 function textColumn(id: 'tag' | 'orderingKey' | 'worker', title: string): Column<JobRow> {
   return { id, title, cell: (row) => h(Label, { text: row[id] ?? '' }), hasValue: (row) => row[id] !== null };
+}
+
+function timeColumn(id: 'waitedMs' | 'durationMs', title: string): Column<JobRow> {
+  return { id, title, isNumber: true, cell: (row) => jobTimeText(row[id] ?? 0) };
 }
 
 const LABELS: readonly Column<JobRow>[] = [
@@ -35,6 +40,7 @@ const ATTEMPTS: Column<JobRow> = {
   isNumber: true,
   cell: ({ attempts }) => formatCount(attempts),
 };
+const RETRIED: Column<JobRow> = { ...ATTEMPTS, hasValue: ({ attempts }) => attempts > 1 };
 export const LAST_ERROR: Column<Pick<JobRow, 'reason'>> = {
   id: 'reason',
   title: 'Last error',
@@ -93,12 +99,17 @@ export function jobColumns(
     cell: ({ dueMs }) => dueText(dueMs, nowMs),
     hasValue: ({ dueMs }) => dueMs !== null,
   };
+  const finished: Column<JobRow> = {
+    id: 'sinceMs',
+    title: h(TimeTitle, { text: 'Finished' }),
+    cell: ({ sinceMs }) => h(Time, { ms: sinceMs }),
+  };
   const own: Readonly<Partial<Record<JobsPage['state'], readonly Column<JobRow>[]>>> = {
     waiting: [age('Age'), due, WAITS_FOR],
     inProgress: [WORKER, { ...ATTEMPTS, title: 'Attempt' }, age('Running for'), PROGRESS],
     retrying: [LAST_ERROR, WORKER, ATTEMPTS, due],
     delayed: [due, { id: 'at', title: h(TimeTitle, { text: 'At' }), cell: ({ dueMs }) => h(Time, { ms: dueMs }) }],
-    finished: [RESULT, age('Age')],
+    finished: [RESULT, RETRIED, timeColumn('waitedMs', 'Waited'), timeColumn('durationMs', 'Ran'), finished],
   };
   const name = (job: JobRow): ComponentChildren => {
     const place = places.length > 1 && places.find(({ brokerName }) => brokerName === job.brokerName);

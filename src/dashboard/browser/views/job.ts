@@ -101,7 +101,8 @@ function Acts({
     );
   // The buttons go by the id, and would act on a copy that this page does not show.
   if (answer.newerCopy !== undefined) return null;
-  if (state !== 'waiting' && state !== 'retrying' && state !== 'delayed' && state !== 'inProgress') return null;
+  const isUnfinished = state === 'waiting' || state === 'retrying' || state === 'delayed' || state === 'inProgress';
+  if (!isUnfinished && state !== 'finished') return null;
   const job = { ...message, reason: reason ?? null, dueMs: dueAtMs ?? null };
   return h(JobButtons, {
     group,

@@ -39,7 +39,7 @@ const TABS: Readonly<Record<State, { readonly title: string; readonly order: str
   retrying: { title: 'Retrying', order: 'Next due first', none: 'No job waits for a retry' },
   delayed: { title: 'Delayed', order: 'Next due first', none: 'No job is delayed' },
   deadLetter: { title: 'Dead letters', order: 'Newest first', none: 'There are no dead letters' },
-  finished: { title: 'Finished', order: 'Last added first', none: 'The log has no finished job' },
+  finished: { title: 'Finished', order: 'Last finished first', none: 'The log has no finished job' },
 };
 const STATES = Object.keys(TABS) as State[];
 /**
@@ -254,8 +254,7 @@ interface RowsProps extends ListProps, Pick<GroupPage, 'brokerGroups'> {
 function Rows({ list, place, isStream, brokerGroups }: RowsProps): JSX.Element {
   const { group, answer } = list;
   const { state, rows } = answer;
-  const hasButtons =
-    state === 'delayed' || state === 'retrying' || ((state === 'waiting' || state === 'inProgress') && !isStream);
+  const hasButtons = !isStream || state === 'delayed' || state === 'retrying';
   const buttons: Column<JobRow> = {
     id: 'actions',
     title: h('span', { class: 'hidden' }, 'Actions'),
@@ -275,10 +274,7 @@ function Rows({ list, place, isStream, brokerGroups }: RowsProps): JSX.Element {
 function NoRows({ list: { group, answer }, place }: ListProps): JSX.Element {
   const { topic, state, counts, isReadable, allowed } = answer;
   if (!isReadable && (state === 'finished' || counts?.[state] !== 0)) {
-    const command =
-      state === 'finished'
-        ? 'ledgermq dashboard'
-        : `ledgermq group jobs ${shellWord(group)} --topic ${shellWord(topic)} --state ${state}`;
+    const command = `ledgermq group jobs ${shellWord(group)} --topic ${shellWord(topic)} --state ${state}`;
     return allowed.length === 0
       ? h(Empty, {
           title: 'This port shows no jobs',

@@ -33,6 +33,7 @@ const PAGES = {
   topic: reads(topic),
   jobs: reads(topic, ...inState([...LISTED_STATES, 'finished'])),
   failures: reads(...inState(['retrying', 'deadLetter'])),
+  times: reads(both),
   parts: reads((t) => ({ ...id(t), group: t.group })),
   messages: reads(
     id,
@@ -63,6 +64,7 @@ const ACTIONS = {
   skipMessage: changes((t) => ({ ...group(t), ...spot(t) })),
   replay: changes(letters, (t) => ({ ...letters(t), changes: { topic: SALES } })),
   runJob: changes(job),
+  rerunJob: changes(job),
   runRetries: changes(both),
   removeJob: changes(job),
   endJob: changes(job),
@@ -93,6 +95,7 @@ export const dashboard: Channel = {
     'topic',
     'jobs',
     'failures',
+    'times',
     'messages',
     'message',
     'body',
