@@ -5,12 +5,17 @@ import { reasonOf } from './send-back.ts';
 
 const INTERVAL_MS = 1_000;
 
-export type ErrorReporter = (error: unknown, message: { readonly brokerName: string; readonly topic: string }) => void;
+/** @param worker for a gateway, whose workers share its client */
+export type ErrorReporter = (
+  error: unknown,
+  message: { readonly brokerName: string; readonly topic: string },
+  worker?: string,
+) => void;
 
 /** Reports errors to the brokers, for the dashboard: at most one a second, and without a retry. */
 export function errorReporter(core: ClientCore, group: string): ErrorReporter {
   let nextMs = Number.NEGATIVE_INFINITY;
-  return (error, { brokerName, topic }) => {
+  return (error, { brokerName, topic }, worker) => {
     const nowMs = core.io.clock.monotonicMs();
     if (nowMs < nextMs) return;
     nextMs = nowMs + INTERVAL_MS;
@@ -18,7 +23,7 @@ export function errorReporter(core: ClientCore, group: string): ErrorReporter {
     if (leader?.ready)
       leader.request(
         Op.groupHandlerError,
-        { group, topic, reason: reasonOf(error) },
+        { group, topic, reason: reasonOf(error), ...(worker !== undefined && { worker }) },
         core.requestTimeoutMs,
         () => undefined,
       );

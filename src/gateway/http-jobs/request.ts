@@ -2,16 +2,16 @@ import type { OwnCluster } from '../requests/own-brokers.ts';
 
 /** A proxy may put a prefix before it. */
 const PATH = /\/v1\/queues\/([^/]+)\/jobs(?:\/([^/]*)\/?)?$/;
-const RUN_PATH = /\/v1\/queues\/([^/]+)\/jobs\/([^/]+)\/run\/?$/;
-const VERB_PATH = /\/v1\/queues\/([^/]+)\/(?:(take|bulk|remove)|attempts\/([^/]*)\/(renew|finish|fail|return))\/?$/;
+const JOB_VERB_PATH = /\/v1\/queues\/([^/]+)\/jobs\/([^/]+)\/(run|history)\/?$/;
+const VERB_PATH = /\/v1\/queues\/([^/]+)\/(?:(take|bulk|remove)|attempts\/([^/]*)\/(renew|log|finish|fail|return))\/?$/;
 
 export const PATHS =
-  '/v1/queues/QUEUE/ and then jobs, jobs/MSGID, jobs/MSGID/run, bulk, remove, take, or attempts/RECEIPT/ with renew, finish, fail or return';
+  '/v1/queues/QUEUE/ and then jobs, jobs/MSGID, jobs/MSGID/run, jobs/MSGID/history, bulk, remove, take, or attempts/RECEIPT/ with renew, log, finish, fail or return';
 
 /** A request waits for a leader for this long, as a producer's send does. */
 export const LEADER_WAIT_MS = 30_000;
 
-export type Verb = 'bulk' | 'run' | 'remove' | 'take' | 'renew' | 'finish' | 'fail' | 'return';
+export type Verb = 'bulk' | 'run' | 'history' | 'remove' | 'take' | 'renew' | 'log' | 'finish' | 'fail' | 'return';
 
 /** The parts of a URL, still with their escapes. */
 export interface JobRoute {
@@ -31,8 +31,8 @@ export function routeOf(url: string): JobRoute | null {
   const [, queue, id] = PATH.exec(path) ?? [];
   if (queue !== undefined) return { queue, id, query };
 
-  const [, ofJob, msgId] = RUN_PATH.exec(path) ?? [];
-  if (ofJob !== undefined) return { queue: ofJob, verb: 'run', id: msgId, query };
+  const [, ofJob, msgId, jobVerb] = JOB_VERB_PATH.exec(path) ?? [];
+  if (ofJob !== undefined) return { queue: ofJob, verb: jobVerb as Verb, id: msgId, query };
 
   const [, name, ofQueue, receipt, verb = ofQueue] = VERB_PATH.exec(path) ?? [];
   return name === undefined ? null : { queue: name, verb: verb as Verb, id: receipt, query };

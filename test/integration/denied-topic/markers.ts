@@ -3,7 +3,7 @@ import { bodiesWithin } from '../../../src/protocol/batch-part.ts';
 import { decompressBodies } from '../../../src/protocol/body-codecs.ts';
 import { Batch, batchBodiesBytes, batchCodec, Codec } from '../../../src/protocol/record-batch.ts';
 
-const MARKER = /secret-[a-zA-Z]+-(?:body|key|tag|property|orderingKey|dedupKey|error|result|progress)/g;
+const MARKER = /secret-[a-zA-Z]+-(?:body|key|tag|property|orderingKey|dedupKey|error|stack|line|result|progress)/g;
 /** Its two alphabets. */
 const BASE64 = [/[a-zA-Z\d+/]{24,}/g, /[\w-]{24,}/g];
 

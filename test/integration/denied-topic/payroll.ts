@@ -131,9 +131,13 @@ export class Payroll {
     await this.#sendWithNeighbour(JOBS, place);
 
     const error = this.#marker(place, 'error');
-    const handler = (job: ReceivedMessage, context: { retryDelayMs: number | null }): void => {
+    const stack = `Error\n    at ${this.#marker(place, 'stack')}`;
+    const handler = (job: PoppedMessage, context: { retryDelayMs: number | null }): void => {
       context.retryDelayMs = HOUR_MS;
-      if (placeIn(job) === place) throw place === 'deadJob' ? new NonRetryableError(error) : new Error(error);
+      if (placeIn(job) !== place) return;
+
+      job.log(this.#marker(place, 'line'));
+      throw Object.assign(place === 'deadJob' ? new NonRetryableError(error) : new Error(error), { stack });
     };
     const queue = this.#client.jobs(JOBS);
     const worker = await queue.work(handler, { onError: () => undefined });

@@ -53,6 +53,7 @@ const READS = {
   'message dedup-key': reads((t) => `${t.key} --topic ${t.topic}`),
   'message list': reads(topic),
   'message status': reads((t) => `${t.id} --topic ${t.topic}`),
+  'message history': reads(job, (t) => t.id),
   'message export': reads(topic),
   'dlq list': reads(group),
   'dlq show': reads((t) => `${t.group} a:0`),
@@ -141,7 +142,7 @@ export const commands: Channel = {
   requestNames: NAMES,
   probes: { ...Object.fromEntries(reasons), ...READS, ...CHANGES },
   revealing: [
-    ...['get', 'query', 'dedup-key', 'list', 'status', 'export'].map((name) => `message ${name}`),
+    ...['get', 'query', 'dedup-key', 'list', 'status', 'history', 'export'].map((name) => `message ${name}`),
     ...['schedule', 'transaction', 'dlq'].flatMap((noun) => [`${noun} list`, `${noun} show`]),
     'definitions export',
     'group jobs',

@@ -41,6 +41,7 @@ export const http: Channel = {
   requestNames: Object.keys(QUERIES),
   probes: {
     GET: reads(...jobForms('GET')),
+    history: reads((t) => ({ method: 'GET', path: pathOf(t, `jobs/${t.id}/history`) })),
     take: consumes((t) => ({ path: pathOf(t, 'take', '&max=100') })),
     POST: changes((t) => ({ path: pathOf(t, 'jobs'), body: '{}' })),
     bulk: changes((t) => ({ path: pathOf(t, 'bulk'), body: '{"jobs":[{"body":1}]}' })),
@@ -48,11 +49,12 @@ export const http: Channel = {
     DELETE: changes(...jobForms('DELETE', '&force=true')),
     run: changes((t) => ({ path: pathOf(t, `jobs/${t.id}/run`) })),
     renew: changes(attempt('renew')),
+    log: changes((t) => ({ ...attempt('log')(t), body: 'a line' })),
     finish: changes(attempt('finish'), attempt('finish?take=100')),
     fail: changes(attempt('fail')),
     return: changes(attempt('return')),
   },
-  revealing: ['GET', 'take'],
+  revealing: ['GET', 'history', 'take'],
 
   async connect(company, user) {
     const headers = { authorization: `Basic ${btoa(`${user}:${PASSWORD}`)}`, 'content-type': 'application/json' };
