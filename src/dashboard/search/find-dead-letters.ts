@@ -8,7 +8,6 @@ import type { NewestDeadLetters } from '../../client/admin/dead-letters.ts';
 import { matchesLetter } from '../../client/admin/letter-filter.ts';
 import { MAX_LISTED_JOBS } from '../../protocol/operations/job-lists.ts';
 import type { DeadLetterFilter } from '../api/actions.ts';
-import { ANSWER_MS } from '../cluster.ts';
 import { badRequest } from '../refusal.ts';
 import { PAGE_ROWS } from '../rows.ts';
 import type { Sources } from '../sources.ts';
@@ -19,7 +18,7 @@ import { ReadableTopics } from './readable-topics.ts';
 const PLACE = /^([^:]+):([1-8]?\d{1,15})$/;
 /** A step returns what it has found in this time, and a cursor that goes on. */
 const STEP_MS = 1_500;
-const STEP_LETTERS = 5_000;
+const STEP_LETTERS = 1_000;
 
 interface LetterSearch {
   readonly group: string;
@@ -33,7 +32,7 @@ export async function newestLetters(
   sources: Sources,
   { group, filter, cursor }: LetterSearch,
 ): Promise<Omit<NewestDeadLetters, 'next'> & { readonly next: string | null }> {
-  const { admin, clock } = sources.cluster;
+  const { admin, port, clock } = sources.cluster;
   const dead = admin.deadLetters(group);
   const isListed = letterTest(filter, new ReadableTopics(sources));
   const untilMs = clock.monotonicMs() + STEP_MS;
@@ -41,7 +40,7 @@ export async function newestLetters(
   const letters: DeadLetter[] = [];
   for (let before = placesIn(cursor), isSparse = false; ;) {
     const limit = isSparse ? MAX_LISTED_JOBS : PAGE_ROWS;
-    const { next, ...page } = await dead.newest({ before, limit, timeoutMs: ANSWER_MS });
+    const { next, ...page } = await dead.newestThrough(port, before, limit);
     const known = letters.length;
     for (const letter of page.letters) if (await isListed(letter)) letters.push(letter);
     if (next === null || letters.length >= PAGE_ROWS || clock.monotonicMs() >= untilMs)

@@ -95,7 +95,7 @@ test(
   async () => {
     const queue = client.jobs('cards');
     const tenantOf = (at: number): string => (at < 3 ? 'acme' : `acme-${at % 4}`);
-    const bodies = Array.from({ length: 5_205 }, (_, at) => String(at));
+    const bodies = Array.from({ length: 1_405 }, (_, at) => String(at));
     await queue.addMany(bodies.map((body, at) => ({ body, orderingKey: tenantOf(at) })));
     const died: string[] = [];
     const failing = await queue.work(
@@ -122,10 +122,10 @@ test(
     const dead = await Array.fromAsync(client.admin().deadLetters('cards'), ({ message }) => message);
     await field('Ordering key').fill(' ');
     await press('Replay all…');
-    await page.getByLabel('Type 5202 to replay so many').fill('5202');
+    await page.getByLabel('Type 1402 to replay so many').fill('1402');
     await takePictures(page, 'dialog-replay-many', false);
-    await press('Replay 5,202 dead letters');
-    await page.getByText('5,202 dead letters replayed.').waitFor();
+    await press('Replay 1,402 dead letters');
+    await page.getByText('1,402 dead letters replayed.').waitFor();
 
     const waiting = await Array.fromAsync(queue.listAll({ state: 'waiting' }));
     const idsByKey = (jobs: readonly { msgId: string; orderingKey: string | undefined }[]) =>

@@ -251,6 +251,17 @@ test('errors that begin with a line break show their text', SLOW, async () => {
   await takePicture(site.page, 'selection-prisma');
 });
 
+test('dead letters whose errors differ in the second line are two entries', SLOW, async () => {
+  const failed = (cause: string) => (i: number) => `Command failed: convert ${cause[0]}${i}.png\n${cause}`;
+  await fail('images', 'deadLetter', [...times(12, failed('no space left')), ...times(6, failed('corrupt image'))]);
+  await site.open('jobs/images?state=deadLetter');
+  await site.press('12 Error: Command failed: convert … no space left');
+  await expectRows(12);
+  await takePicture(site.page, 'selection-second-line');
+  await site.press('Replay all that match…');
+  await ready('Replay 12 dead letters');
+});
+
 test('a dead letter is found by its keys, and its original is the unedited one', SLOW, async () => {
   await fail('invoices', 'deadLetter', [
     { body: 'no address', dedupKey: 'invoice-7', orderingKey: 'customer-3' },
@@ -263,6 +274,11 @@ test('a dead letter is found by its keys, and its original is the unedited one',
   await shown('no address');
   expect(await site.page.getByText('no price').count()).toBe(0);
   await takePicture(site.page, 'letter-search');
+
+  // The search leads here once retention has deleted the original.
+  await site.open('message?topic=%25DLQ%25invoices&brokerName=a&queueId=0&offset=0');
+  expect(await site.page.locator('main').innerText()).toMatch(/Topic\s+invoices\s/);
+  await takePicture(site.page, 'letter-as-job');
 
   await site.open('dead-letters/invoices?key=invoice-70');
   await expectRows(1);

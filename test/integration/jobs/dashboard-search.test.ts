@@ -49,7 +49,7 @@ test('a key finds a dead letter beside its namesake, a finished job, and a retri
     const row = (await find({ key: 'order-9000' })).find(({ msgId }) => msgId === dead.msgId) as MessageRow;
     const { message, job } = await open(row);
     expect(message).toMatchObject({ topic: 'reports', jobs: [{ state: 'deadLetter', attempts: 3 }] });
-    expect(job?.failures.length).toBeGreaterThanOrEqual(2);
+    expect(job?.history?.events.filter(({ reason }) => reason !== undefined)).toHaveLength(3);
 
     await reports.retryAll();
     expect(await find({ key: 'customer-7' })).toMatchObject([{ msgId: dead.msgId, jobs: [{ state: 'waiting' }] }]);

@@ -6,6 +6,8 @@ import { type Cluster, simulate } from '../cluster.ts';
 import { GROUP, Operator, TOPIC } from './operator.ts';
 import { LATE_RETRIES } from './scene.ts';
 
+const BETWEEN = 1_000;
+
 async function createQueue(app: LedgerClient): Promise<void> {
   await app.admin().createTopic(TOPIC, { queues: 1 });
   await app.admin().setGroupSettings(GROUP, LATE_RETRIES);
@@ -25,11 +27,15 @@ async function work(cluster: Cluster, count: number, handle: (body: string) => v
   await client.close();
 }
 
+function die(): never {
+  throw new NonRetryableError('No such customer');
+}
+
 function failIfBad(body: string): void {
   if (body === 'bad') throw new Error('Request failed');
 }
 
-test('a replay does not announce the dead letters whose ordering keys have moved to another broker group', () =>
+test('a replay does not announce the dead letters whose ordering keys have moved, nor later ones with those keys', () =>
   simulate(1, ['a', 'b'], async (cluster) => {
     const app = cluster.client();
     const producer = app.producer();
@@ -37,16 +43,19 @@ test('a replay does not announce the dead letters whose ordering keys have moved
     const sendEach = () => Promise.all(keys.map((key) => producer.send({ topic: TOPIC, body: key, orderingKey: key })));
     await createQueue(app);
     const before = await sendEach();
-    await work(cluster, keys.length, () => {
-      throw new NonRetryableError('No such customer');
-    });
+    await work(cluster, keys.length, die);
+    // The count reads these between the two letters of a key, and so needs a second step.
+    await Promise.all(Array.from({ length: BETWEEN }, () => producer.send({ topic: TOPIC, body: 'between' })));
+    await work(cluster, BETWEEN, die);
 
     await app.admin().updateTopic(TOPIC, { queues: 2 });
     const after = await sendEach();
-    const count = after.filter(({ brokerName }, at) => brokerName === before[at]?.brokerName).length;
-    expect(count).toBeGreaterThan(0);
-    expect(count).toBeLessThan(keys.length);
+    await work(cluster, keys.length, die);
+    const stayed = after.filter(({ brokerName }, at) => brokerName === before[at]?.brokerName).length;
+    expect(stayed).toBeGreaterThan(0);
+    expect(stayed).toBeLessThan(keys.length);
 
+    const count = 2 * stayed + BETWEEN;
     const dialog = await new Operator(cluster.options, () => {}).replay({ state: 'deadLetter', filter: {} }, null);
     expect(dialog?.count).toBe(count);
     expect(await dialog?.press()).toMatchObject({ count, isComplete: true });

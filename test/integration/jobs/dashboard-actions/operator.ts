@@ -120,8 +120,7 @@ export class Operator {
       const fields = { ...QUEUE, state, ...filter, notReplayed: 'true', ...from };
       const page = await this.#page(state === 'deadLetter' ? 'deadLetters' : 'jobs', fields);
       rows.push(...page.rows.map(rowOf));
-      const isComplete = page.failed.length === 0;
-      if (page.next === null || (!isComplete && page.rows.length === 0)) return { rows, isComplete };
+      if (page.next === null) return { rows, isComplete: page.failed.length === 0 };
       from = { cursor: page.next };
     }
   }
