@@ -4,7 +4,7 @@ import { causeWithCommand } from '../../dashboard/texts/health-texts.ts';
 import { type Context, Exit } from '../context.ts';
 import { type ClientFlags, withClientFlags } from '../input/options.ts';
 import { formatTable, write, writeJson } from '../output/output.ts';
-import { problemsText } from '../output/problems-text.ts';
+import { calmText, problemsText } from '../output/problems-text.ts';
 
 export function registerCheck(cluster: Command, context: Context): void {
   const description = [
@@ -28,7 +28,7 @@ async function check(context: Context, flags: ClientFlags): Promise<void> {
   await answers.readBacklogs();
   // A script may pass on a single row, so each row of the JSON states its whole cause.
   const overview = await answers.of('overview', flags.json ? { causes: 'whole' } : {});
-  const { advice = [], unlisted, checked, watched, brokerGroups, failed } = overview;
+  const { advice = [], unlisted, watched, brokerGroups, failed } = overview;
   const toWatch = overview.toWatch.map((row) => ({ ...row, cause: causeWithCommand(row) }));
   const problems = [...overview.problems, ...(await answers.disagreements(failed)).map(problemOf)];
   answers.endWith(overview);
@@ -45,7 +45,7 @@ async function check(context: Context, flags: ClientFlags): Promise<void> {
       failed,
     });
   }
-  if (problems.length === 0) write(context, `no problems: ${checked.join('; ')}\n`);
+  if (problems.length === 0) write(context, calmText(overview));
   write(context, problemsText(problems, overview));
 
   const rows = brokerGroups.map(({ brokerName, leader, votersUp, voters, diskUsed, sends }) => [

@@ -4,6 +4,14 @@ import type { OverviewPage, Problem } from '../../dashboard/api/overview.ts';
 import { causeWithCommand } from '../../dashboard/texts/health-texts.ts';
 import { formatTable } from './output.ts';
 
+/** For a check without problems. The dashboard shows a trouble at once, but it is a problem only when it lasts. */
+export function calmText({ checked, toWatch, watched }: Pick<OverviewPage, 'checked' | 'toWatch' | 'watched'>): string {
+  const groups = counted(watched, 'consumer group is', 'consumer groups are');
+  const hasTrouble = toWatch.some(({ trouble }) => trouble);
+  const summary = hasTrouble ? `${groups} behind or in trouble, but nothing has lasted yet` : 'no problems';
+  return `${summary}: ${checked.join('; ')}\n`;
+}
+
 /** The problems, the notes and the groups that are behind. A group can be a problem, too: its cause is printed once. */
 export function problemsText(
   problems: readonly Pick<Problem, 'title' | 'object' | 'remedy'>[],

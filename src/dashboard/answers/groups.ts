@@ -83,9 +83,8 @@ export async function groupPage(sources: Sources, query: Query): Promise<GroupPa
   throwDenial(failed);
   assertKindIsKnown(group, found);
 
-  const topics = [...new Set(queues.map(({ topic }) => topic))]
-    .filter((topic) => !isReservedTopic(topic))
-    .sort((a, b) => (a < b ? -1 : 1));
+  const read = new Set(queues.map(({ topic }) => topic));
+  const topics = [...read].filter((topic) => !isReservedTopic(topic)).sort((a, b) => (a < b ? -1 : 1));
   const sorts = {
     lag: 'desc',
     topic: 'asc',
@@ -99,10 +98,7 @@ export async function groupPage(sources: Sources, query: Query): Promise<GroupPa
   } as const;
   return {
     ...answerOf(sources, [], diagnosis.failed, failed),
-    ...evidenceAbout(
-      diagnosis,
-      (row) => row.group === group || (row.group === '' && queues.some(({ topic }) => topic === row.topic)),
-    ),
+    ...evidenceAbout(diagnosis, (row) => row.group === group || (row.group === '' && read.has(row.topic))),
     ...now,
     ...pacePlots(histories, pop !== null),
     group,

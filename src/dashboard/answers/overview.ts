@@ -1,5 +1,6 @@
 import { counted } from '../../base/counted.ts';
 import type { GroupAnswer } from '../../client/admin/every-group.ts';
+import { isNewSequence } from '../../protocol/operations/diagnosis.ts';
 import type { HistoryResponse } from '../../protocol/operations/history.ts';
 import type { ReplicaRow } from '../api/brokers.ts';
 import type { Trend } from '../api/common.ts';
@@ -218,7 +219,7 @@ export function sendsOf(answers: readonly GroupAnswer<HistoryResponse>[]): Reado
     answers.flatMap(({ brokerName, body: { sends } }): [string, Sends][] => {
       if (sends === undefined) return [];
       const failed = sends.refused.filter(({ code }) => !HARMLESS.has(code)).reduce((sum, { count }) => sum + count, 0);
-      const refused = sends.refused.toSorted((a, b) => b.count - a.count);
+      const refused = sends.refused.filter(({ code }) => !isNewSequence(code)).sort((a, b) => b.count - a.count);
       return [[brokerName, { count: sends.count, p99Ms: sends.p99Ms < 0 ? null : sends.p99Ms, failed, refused }]];
     }),
   );

@@ -92,8 +92,8 @@ export interface QueueMovePreview extends QueueMove {
   readonly isUpperBound?: true;
 }
 
-/** With the `repeats` of its preview, if it had one. At 0, the queue never moves back. */
-export type PlannedMove = QueueMove & Partial<Pick<QueueMovePreview, 'repeats'>>;
+/** With the counts of its preview, if it had one. With `repeats` 0, the queue never moves back. */
+export type PlannedMove = QueueMove & Partial<Pick<QueueMovePreview, 'repeats' | 'skips'>>;
 
 export interface ResetPreview {
   readonly queues: readonly QueueMovePreview[];
@@ -366,7 +366,7 @@ export interface Actions {
       readonly key?: string;
       readonly orderingKey?: string;
     };
-    readonly answer: Done & { readonly msgId: string };
+    readonly answer: Done & { readonly msgId: string; readonly isReadable: boolean };
   };
   /** Refused with NOT_COUNTED while a broker group of the topic does not answer. */
   readonly previewDeleteTopic: { readonly request: { readonly topic: string }; readonly answer: DeletePreview };

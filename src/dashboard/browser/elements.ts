@@ -186,7 +186,7 @@ interface EmptyProps {
 /** The title for an empty list. A broker group that did not answer, or has refused the user, may have rows. */
 export function emptyTitle({ failed }: PageBase, title: string): string {
   if (failed.some(isDenial)) return 'A permission for this list is missing';
-  return failed.length === 0 ? title : 'The broker groups that answered have none';
+  return failed.length === 0 ? title : 'None is known, because a broker group does not answer';
 }
 
 interface NoneVisibleProps extends EmptyProps {
@@ -199,11 +199,13 @@ interface NoneVisibleProps extends EmptyProps {
 
 /** For an empty list from which brokers omit what the user may not see, without saying whether they did. */
 export function NoneVisible({ answer, rows, needs, ...empty }: NoneVisibleProps): JSX.Element {
-  const { user } = answer;
-  if (user === null) return h(Empty, { ...empty, title: emptyTitle(answer, empty.title) });
+  const { user, failed } = answer;
+  // The rows may exist, so advice on how to create the first one would mislead.
+  if (failed.length > 0) return h(Empty, { title: emptyTitle(answer, empty.title) });
+  if (user === null) return h(Empty, empty);
 
   const text = `Either there are none, or the user lacks ${needs}. ${empty.text ?? ''}`;
-  return h(Empty, { ...empty, title: emptyTitle(answer, `User ${user} sees no ${rows}`), text });
+  return h(Empty, { ...empty, title: `User ${user} sees no ${rows}`, text });
 }
 
 /** Takes the place of a list without rows, and says what to do. */

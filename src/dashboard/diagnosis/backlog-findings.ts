@@ -1,3 +1,4 @@
+import { counted } from '../../base/counted.ts';
 import { backlogText, dropText, unreadRemedy } from '../../protocol/backlog-texts.ts';
 import { dlqTopicOf } from '../../protocol/names.ts';
 import {
@@ -84,7 +85,7 @@ function oldLetterFindings(letters: readonly OldBacklog[]): Finding[] {
       title: 'Old dead letters',
       object: group,
       link: { page: 'deadLetters', name: group },
-      remedy: `The oldest has waited for ${Math.floor(oldest.ageMs / DAY_MS)} days: ${backlogText({ ...oldest, messages })}.`,
+      remedy: `The oldest has waited for ${counted(Math.floor(oldest.ageMs / DAY_MS), 'day')}: ${backlogText({ ...oldest, messages })}.`,
       forMs: oldest.ageMs,
     };
   });

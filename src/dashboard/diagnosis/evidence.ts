@@ -18,8 +18,6 @@ const ROUTINE: ReadonlySet<string> = new Set<ErrorCode>([
   'NOT_OWNER',
   'FENCED',
   'UNKNOWN_MEMBER',
-  'UNKNOWN_PRODUCER',
-  'OUT_OF_SEQUENCE',
   'OUTCOME_UNKNOWN',
   'OFFSET_OUT_OF_RANGE',
   'DEADLINE_EXCEEDED',

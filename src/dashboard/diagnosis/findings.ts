@@ -247,7 +247,7 @@ export function withFindings(
   const isOwn = (row: { readonly group: string }): boolean => row.group === group;
   const textsOf = (findings: readonly Finding[]): string[] => findings.map(({ remedy }) => remedy);
   const expiries = textsOf(ackFindings(diagnosis.unacknowledged.filter(isOwn)));
-  const reads = (name: string): boolean => queues.some(({ topic }) => topic === name);
+  const read = new Set(queues.map(({ topic }) => topic));
   const text = cause?.text ?? null;
   const isDeserted = saysDeserted(text);
   const once = (sentence: string): string => referenceTo(sentence, group, listed ?? []) ?? sentence;
@@ -256,7 +256,7 @@ export function withFindings(
   // Any group's consumer may have failed to log in, so a list of groups leaves that to loginAdvice().
   const early = isDeserted
     ? refusalCause(diagnosis, ({ operation, topic }) =>
-        operation === 'hello' ? listed === null : operation === 'route' && reads(topic),
+        operation === 'hello' ? listed === null : operation === 'route' && read.has(topic),
       )
     : null;
   const hint = early === null ? text : `${text} If one is running, this may be why. ${once(early)}`;
@@ -284,8 +284,8 @@ export function withFindings(
   if (texts.length > 0) return texts.map(once).join(' ');
 
   const ofTopics =
-    refusalCause(diagnosis, (row) => row.group === '' && reads(row.topic)) ??
-    topicFindings(diagnosis).find(({ object }) => reads(object))?.remedy;
+    refusalCause(diagnosis, (row) => row.group === '' && read.has(row.topic)) ??
+    topicFindings(diagnosis).find(({ object }) => read.has(object))?.remedy;
   return ofTopics === undefined ? null : once(ofTopics);
 }
 

@@ -18,7 +18,7 @@ import { deathsCause, heldCause, queueCause, streamCause } from './queue-cause.t
 
 /** Everything that was read about a consumer group. */
 interface GroupFacts {
-  readonly symptoms: Omit<Symptoms, 'idleMs' | 'blocked' | 'keys' | 'isStalled' | 'keyHold'>;
+  readonly symptoms: Omit<Symptoms, 'idleMs' | 'blocked' | 'suspects' | 'keys' | 'isStalled' | 'keyHold'>;
   readonly details: GroupDetails;
   readonly controls: GroupControls | null;
   /** The group's health, if it is a job queue. */
@@ -27,6 +27,7 @@ interface GroupFacts {
   readonly stream: QueueRow | undefined;
   /** Queues whose owner has not advanced for a long time. */
   readonly blocked: readonly GroupQueueRow[];
+  readonly suspects: readonly GroupQueueRow[];
   readonly blockedKeys: GroupBlockedKeys | null;
   readonly busiestKeys: readonly TopicKeys[];
   readonly failed: readonly FailedGroup[];
@@ -53,14 +54,15 @@ export const lagOfTopic = (queues: readonly GroupQueueRow[], topic: string): num
   queues.reduce((sum, queue) => sum + (queue.topic === topic ? queue.lag : 0), 0);
 
 export async function explainGroup(sources: Sources, facts: GroupFacts): Promise<Explanation> {
-  const { symptoms, controls, queue, blocked } = facts;
+  const { symptoms, controls, queue, blocked, suspects } = facts;
   const { queues, members, lag, pop } = symptoms;
 
   const ofControls = controls && controlsCause(controls, (topic) => lagOfTopic(queues, topic), pop !== null);
   const heldBack: Cause | null = ofControls ? { ...ofControls, kind: 'known' } : keyCause(facts);
   const isPaused = ofControls?.remedy.act === 'resume';
   const ofJobQueue = queue === undefined || isPaused ? null : await queueCause(sources, queue, controls);
-  const blocking = heldBack === null ? blockingQueue({ queues, blocked }) : null;
+  const stuck = blocked.length > 0 ? blocked : suspects;
+  const blocking = heldBack === null ? blockingQueue({ queues, blocked: stuck }) : null;
 
   // Keys may contain personal data, so read-only viewers get none.
   const wantsKeys = !sources.viewer.isReadOnly && members.length > 0 && blocking === null;
@@ -78,7 +80,7 @@ function firstCause(
   facts: GroupFacts,
   { ofJobQueue, heldBack, keys }: Candidates,
 ): Cause | null {
-  const { symptoms, queue, stream, blocked, blockedKeys } = facts;
+  const { symptoms, queue, stream, blocked, suspects, blockedKeys } = facts;
 
   // It is harmless that jobs wait for other jobs, unless they block a key.
   const isFlowBlocking =
@@ -98,9 +100,11 @@ function firstCause(
   const ofDeadLetters = deathsCause(queue ?? stream, symptoms.oldestMs);
   if (ofDeadLetters !== null) return ofDeadLetters;
 
-  const isStalled = queue?.trouble?.kind === 'stalled';
+  const isStalled = (queue ?? stream)?.trouble?.kind === 'stalled';
+  // A skip or a removal lowers the lag of a stalled group, which is no progress.
+  const figures = isStalled ? { ...symptoms, trend: null, pace: null } : symptoms;
   const idleMs = backlogs.idleMs(symptoms.group);
-  const likely = likelyCause({ ...symptoms, isStalled, keyHold: keyHoldOf(facts), blocked, keys, idleMs });
+  const likely = likelyCause({ ...figures, isStalled, keyHold: keyHoldOf(facts), blocked, suspects, keys, idleMs });
   if (likely !== null) return likely;
 
   return queue?.trouble ? known(troubleCause(queue.trouble)) : null;

@@ -13,10 +13,14 @@ export function withHandover(cause: Cause | null, parts: readonly Part[]): Cause
     : { ...cause, text: `${text} ${cause.text}` };
 }
 
-/** Such a queue does not move, but its next message is not to blame. */
-export function waitsAtSeal({ topic, brokerName, queueId }: MessageQueue, parts: readonly Part[]): boolean {
-  const waits = parts.find((part) => part.brokerName === brokerName)?.waits ?? [];
-  return waits.some((wait) => wait.topic === topic && wait.queueIds?.includes(queueId) === false);
+/** A queue that waits at a seal does not move, but its next message is not to blame. */
+export function withoutSealed<Queue extends MessageQueue>(queues: readonly Queue[], parts: readonly Part[]): Queue[] {
+  const seals = parts.flatMap(({ brokerName, waits = [] }) =>
+    waits.flatMap(({ topic, queueIds }) => (queueIds ? { brokerName, topic, unfinished: new Set(queueIds) } : [])),
+  );
+  return queues.filter(({ brokerName, topic, queueId }) =>
+    seals.every((seal) => seal.brokerName !== brokerName || seal.topic !== topic || seal.unfinished.has(queueId)),
+  );
 }
 
 function sealText(parts: readonly Part[]): string | null {
@@ -33,9 +37,8 @@ function firstText(parts: readonly Part[], topic: string | undefined, places: Re
   for (const { brokerName, queues, waits = [] } of parts.filter((part) => places.has(part.brokerName))) {
     // A broker group without newer messages reports no wait, and all its messages are older ones.
     const queueIds = waits.find((wait) => wait.topic === topic && wait.kind === 'seal')?.queueIds;
-    const queue = queues.find(
-      (each) => each.topic === topic && each.lag > 0 && queueIds?.includes(each.queueId) !== false,
-    );
+    const older = queueIds && new Set(queueIds);
+    const queue = queues.find((each) => each.topic === topic && each.lag > 0 && older?.has(each.queueId) !== false);
     if (queue === undefined) continue;
 
     const offset = queue.maxOffset - queue.lag - (queue.doneAhead ?? 0);

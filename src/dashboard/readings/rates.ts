@@ -21,11 +21,15 @@ export class Rates {
     this.#overMs = overMs;
   }
 
-  /** @returns null if the queue is new in the list */
-  ofQueue(topic: Described, queueId: number): number | null {
-    const end = topic.queues.find((queue) => queue.queueId === queueId)?.maxOffset;
-    const before = this.#before.get(keyOf(topic))?.queues.find((queue) => queue.queueId === queueId)?.maxOffset;
-    return end === undefined || before === undefined ? null : ((end - before) * 1_000) / this.#overMs;
+  /** By queue id. It lacks the queues that are new in the list. */
+  ofQueues(topic: Described): ReadonlyMap<number, number> {
+    const ends = new Map(this.#before.get(keyOf(topic))?.queues.map(({ queueId, maxOffset }) => [queueId, maxOffset]));
+    const rates = new Map<number, number>();
+    for (const { queueId, maxOffset } of topic.queues) {
+      const before = ends.get(queueId);
+      if (before !== undefined) rates.set(queueId, ((maxOffset - before) * 1_000) / this.#overMs);
+    }
+    return rates;
   }
 
   /**

@@ -3,6 +3,7 @@
  * typed.
  */
 
+import { counted } from '../../base/counted.ts';
 import type {
   GroupControls,
   GroupLimit,
@@ -83,7 +84,8 @@ export function controlsCause(
     };
   const limit = limits.find(({ topic, reached, inProgress }) => reached !== null && lagOf(topic) > inProgress);
   if (limit === undefined) return null;
-  const what = limit.reached === 'rate' ? `a rate of ${rateText(limit)}` : `${limit.concurrency} ${messages} at once`;
+  const atOnce = `${counted(limit.concurrency ?? 0, hasJobs ? 'job' : 'message')} at once`;
+  const what = limit.reached === 'rate' ? `a rate of ${rateText(limit)}` : atOnce;
   const text = `The ${group} is limited to ${what} on ${limit.topic}, and has reached that. More ${consumers} do not help.`;
   return { text, remedy: { act: 'limit', topic: limit.topic } };
 }

@@ -168,3 +168,6 @@ export const groupHandlerError = operation(170, {
   request: map({ group: name, topic: name, reason: textUpTo(MAX_REASON) }),
   response: empty,
 });
+
+/** A producer that the broker has forgotten, such as after a quiet day, begins a new sequence. No send fails by that. */
+export const isNewSequence = (code: string): boolean => code === 'UNKNOWN_PRODUCER' || code === 'OUT_OF_SEQUENCE';

@@ -762,7 +762,7 @@ export const ACTION_ANSWERS: { readonly [A in keyof Actions]: Actions[A]['answer
   limitGroup: { message: 'billing is limited on orders.' },
   setFairness: { message: 'The keys of orders take turns in billing.' },
   transferLeadership: { message: 'Replica 2 leads a.' },
-  sendMessage: { message: 'The message is stored in orders.', msgId: '0'.repeat(32) },
+  sendMessage: { message: 'The message is stored in orders.', msgId: '0'.repeat(32), isReadable: true },
   createTopic: { message: 'Created orders.' },
   addQueues: { message: 'Topic orders has 16 queues.' },
   previewDeleteTopic: {

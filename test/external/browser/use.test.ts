@@ -351,22 +351,6 @@ describe('actions', () => {
     });
   });
 
-  test('before a message is skipped for a group without members, the dialog warns of what pop consumers would get again', async () => {
-    host.actionAnswers.previewReset = { ...ACTION_ANSWERS.previewReset, members: 0 };
-    await open('message?topic=orders&brokerName=a&queueId=3&offset=812');
-    await page.getByRole('button', { name: 'Skip this message…' }).click();
-    await page.getByText('also those that it has acknowledged').waitFor();
-  });
-
-  test('a blocking message is not skipped once the group has passed it', async () => {
-    const queues = [{ brokerName: 'a', queueId: 3, from: 900, to: 813, repeats: 87, skips: 0 }];
-    host.actionAnswers.previewReset = { ...ACTION_ANSWERS.previewReset, queues };
-    await open('groups/billing');
-    await page.getByRole('button', { name: 'Skip this message…' }).click();
-    await page.getByText('The group is no longer at this message.').waitFor();
-    expect(await page.getByRole('button', { name: 'Skip 1 message' }).isDisabled()).toBe(true);
-  });
-
   test('a reset of one queue does not become one of all queues when a refresh lacks the queue', async () => {
     await page.clock.install();
     await open('groups/billing');

@@ -49,7 +49,7 @@ describe('reset', () => {
     ]);
     expect(await committed('a')).toEqual([[0, 7]]);
     const { moved, restore, kept } = await reset(preview.queues.slice(0, 2));
-    expect([moved, kept, restore]).toEqual([2, [], [{ brokerName: 'a', queueId: 0, from: 0, to: 7 }]]);
+    expect([moved, kept, restore]).toEqual([1, [], [{ brokerName: 'a', queueId: 0, from: 0, to: 7 }]]);
     expect(await committed('a')).toEqual([
       [0, 0],
       [1, 0],

@@ -3,14 +3,7 @@ import { useState } from 'preact/hooks';
 import type { GroupLimitUse, KeyLimit } from '../../../client/admin/group-controls-types.ts';
 import type { Actions } from '../../api/actions.ts';
 import type { GroupPage } from '../../api/groups.ts';
-import {
-  DELAYS_FORMS,
-  DURATION_FORMS,
-  delaysMsOf,
-  durationMsOf,
-  RATE_FORMS,
-  rateOf,
-} from '../../texts/control-input.ts';
+import { ATTEMPTS, CONCURRENCY, DELAYS, type FieldReader, PAUSE, RATE } from '../../texts/control-fields.ts';
 import { delaysText, rateText } from '../../texts/control-texts.ts';
 import { Dialog, Failed, useAction } from '../dialog.ts';
 import { Name } from '../elements.ts';
@@ -32,7 +25,7 @@ const wordsOf = ({ pop }: GroupPage): readonly [whole: string, item: string] =>
 export function PauseDialog(props: ControlDialogProps): JSX.Element {
   const { group } = props.page;
   const [whole, item] = wordsOf(props.page);
-  const time = useField('', durationMsOf, DURATION_FORMS);
+  const time = useField('', PAUSE);
   const request = time.value === null ? null : { group, ...(time.value !== undefined && { forMs: time.value }) };
   return h(
     ControlDialog<'pauseGroup'>,
@@ -70,8 +63,8 @@ const ORDERS = [
 export function SettingsDialog(props: ControlDialogProps): JSX.Element {
   const { group, controls } = props.page;
   const before = controls?.settings ?? {};
-  const attempts = useField(String(before.maxAttempts ?? ''), countOf, COUNT_FORMS);
-  const delays = useField(delaysText(before.retryDelaysMs ?? []), delaysMsOf, DELAYS_FORMS);
+  const attempts = useField(String(before.maxAttempts ?? ''), ATTEMPTS);
+  const delays = useField(delaysText(before.retryDelaysMs ?? []), DELAYS);
   const [order, setOrder] = useState(before.order);
   const request =
     attempts.value === null || delays.value === null
@@ -204,8 +197,8 @@ interface AmountFields {
 }
 
 function useAmounts(initial: KeyLimit = {}): AmountFields {
-  const rate = useField(rateText(initial), rateOf, RATE_FORMS);
-  const concurrency = useField(String(initial.concurrency ?? ''), countOf, COUNT_FORMS);
+  const rate = useField(rateText(initial), RATE);
+  const concurrency = useField(String(initial.concurrency ?? ''), CONCURRENCY);
   const set = (limit: KeyLimit = {}): void => {
     rate.set(rateText(limit));
     concurrency.set(String(limit.concurrency ?? ''));
@@ -263,11 +256,7 @@ interface TextField<T> {
   readonly input: (label: string) => JSX.Element;
 }
 
-const COUNT_FORMS = 'a whole number';
-const countOf = (text: string): number | null => (/^\s*\d{1,9}\s*$/.test(text) ? Number(text) : null);
-
-/** @param forms shown while the text cannot be read */
-function useField<T>(initial: string, read: (text: string) => T | null, forms: string): TextField<T> {
+function useField<T>(initial: string, { read, forms }: FieldReader<T>): TextField<T> {
   const [text, set] = useState(initial);
   const value = text.trim() === '' ? undefined : read(text);
   const onInput = (event: Event): void => set((event.currentTarget as HTMLInputElement).value);

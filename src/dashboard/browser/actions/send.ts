@@ -17,7 +17,7 @@ interface SendProps {
   readonly notify: (notice: Notice) => void;
 }
 
-/** Leads to the page of the message, which shows the groups that have consumed it. */
+/** Leads to the page of the message, which shows the groups that have consumed it, if the user may read it. */
 export function SendDialog({ topic, onClose, notify }: SendProps): JSX.Element {
   const [fields, setFields] = useState({ body: '', tag: '', key: '', orderingKey: '' });
   const { isRunning, error, run } = useAction();
@@ -32,10 +32,10 @@ export function SendDialog({ topic, onClose, notify }: SendProps): JSX.Element {
     OPTIONAL.map(([name]) => [name, fields[name].trim()]).filter(([, value]) => value !== ''),
   );
   const send = (): void =>
-    run('sendMessage', { topic, body: fields.body, ...given }, ({ message, msgId }) => {
-      notify({ text: message, severity: 'good', isForNextPage: true });
+    run('sendMessage', { topic, body: fields.body, ...given }, ({ message, msgId, isReadable }) => {
+      notify({ text: message, severity: 'good', isForNextPage: isReadable });
       onClose();
-      goTo(['message'], { id: msgId });
+      if (isReadable) goTo(['message'], { id: msgId });
     });
   return h(
     Dialog,

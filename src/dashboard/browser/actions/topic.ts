@@ -8,7 +8,7 @@ import { Name } from '../elements.ts';
 import { Table } from '../list.ts';
 import { goTo } from '../navigation.ts';
 import type { Notice } from '../view.ts';
-import { READERS } from '../views/readers.ts';
+import { readerColumns } from '../views/readers.ts';
 
 /** In one broker group. The brokers' settings may allow fewer. */
 const MAX_QUEUES = 0xffff;
@@ -207,7 +207,7 @@ export function DeleteTopicDialog({ topic, hasLogin, onClose, notify }: DeletePr
     plan?.groups.length
       ? h(Table<TopicGroupRow>, {
           caption: 'Consumer groups',
-          columns: READERS,
+          columns: readerColumns(),
           rows: plan.groups,
           keyOf: ({ group }) => group,
         })

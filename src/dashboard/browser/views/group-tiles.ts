@@ -40,7 +40,9 @@ export function QueueTiles({ page, pop }: { readonly page: GroupPage; readonly p
   return h(Tiles, { tiles });
 }
 
-function lagTile({ lag, trend, isPartial }: GroupPage, title: string, noun: string): Tile {
+function lagTile({ lag, trend, isPartial, strategy }: GroupPage, title: string, noun: string): Tile {
+  if (strategy === 'broadcasting' && lag === 0) return [title, UNKNOWN, 'each member has its own'];
+
   const unit = lag === 1 ? noun : `${noun}s`;
   return [title, formatAtLeast(lag, isPartial), lag === 0 || trend === null ? unit : h(TrendText, { trend })];
 }

@@ -147,7 +147,8 @@ function CauseStrip(props: ViewProps<'group'>): JSX.Element | null {
 }
 
 /** Workers share all queues, so their offsets seldom matter. */
-function Queues({ answer: { group, pop, strategy, queues }, place }: ViewProps<'group'>): JSX.Element {
+function Queues({ answer, place }: ViewProps<'group'>): JSX.Element {
+  const { pop, strategy, queues } = answer;
   const tools = h(Filter, { place, label: pop === null ? 'Filter by topic, owner or address' : 'Filter by topic' });
   const streamColumns = strategy === 'byClients' ? LOCKED_QUEUES : QUEUES;
   const list = h(List<GroupQueueRow>, {
@@ -155,15 +156,26 @@ function Queues({ answer: { group, pop, strategy, queues }, place }: ViewProps<'
     columns: pop === null ? streamColumns : JOB_QUEUES,
     list: queues,
     keyOf: ({ topic, brokerName, queueId }) => `${topic}/${brokerName}/${queueId}`,
-    empty: h(Empty, {
-      title: 'This group has no queues',
-      text: 'It has not read any topic that exists. This command starts a consumer:',
-      command: `ledgermq consume orders --group ${shellWord(group)}`,
-    }),
+    empty: h(NoQueues, answer),
   });
   return pop === null
     ? h(Panel, { title: 'Queues', tools }, list)
     : h(Folded, { title: 'Where the jobs are stored', tools }, list);
+}
+
+function NoQueues({ group, strategy, isPartial }: GroupPage): JSX.Element {
+  if (strategy === 'broadcasting')
+    return h(Empty, {
+      title: 'This group broadcasts',
+      text: 'Each member reads all queues of its topics, and keeps its own offsets.',
+    });
+  if (isPartial) return h(Empty, { title: 'The queues are not known' });
+
+  return h(Empty, {
+    title: 'This group has no queues',
+    text: 'It has not read any topic that exists. This command starts a consumer:',
+    command: `ledgermq consume orders --group ${shellWord(group)}`,
+  });
 }
 
 function Filters({ filters }: Pick<GroupPage, 'filters'>): JSX.Element {

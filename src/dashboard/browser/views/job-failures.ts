@@ -9,6 +9,8 @@ import { changeQuery } from '../navigation.ts';
 
 /** The server reads thousands of jobs for it. */
 const REFRESH_MS = 60_000;
+/** For a short list, and after an action: a replayed job that fails again changes the errors, but not their number. */
+const QUICK_REFRESH_MS = 5_000;
 /** So many jobs cost the server one request. */
 const SHORT_LIST = 200;
 
@@ -16,17 +18,20 @@ interface FailuresProps {
   readonly group: string;
   readonly jobs: JobsPage;
   readonly total: number;
+  /** Time of the browser's monotonic clock at which the user has last acted on the list. */
+  readonly actedAt: number;
   readonly place: PageAddress;
 }
 
 /** The most frequent errors and workers of a list that is too long to read. A click narrows the list to one. */
-export function Failures({ group, jobs: { topic, state }, total, place }: FailuresProps): JSX.Element | null {
+export function Failures({ group, jobs: { topic, state }, total, actedAt, place }: FailuresProps): JSX.Element | null {
   const subject = `${topic} ${state}`;
   // A short list is read again after each change, a long one when it has grown or shrunk by about a fifth.
   const size = total <= SHORT_LIST ? total : `about ${Math.round(4 * Math.log2(total))}`;
+  const everyMs = total <= SHORT_LIST || performance.now() - actedAt < REFRESH_MS ? QUICK_REFRESH_MS : REFRESH_MS;
   const { answer, error } = useFeed(
-    { page: 'failures', subject, query: { group, topic, state }, everyMs: REFRESH_MS },
-    `${subject} ${size}`,
+    { page: 'failures', subject, query: { group, topic, state }, everyMs },
+    `${subject} ${size} ${everyMs}`,
   );
   if (answer === null)
     return h(

@@ -1,5 +1,5 @@
 import { Fragment, h, type JSX } from 'preact';
-import { useEffect } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
 import type { JobNarrowing } from '../../api/actions.ts';
 import type { GroupPage } from '../../api/groups.ts';
 import type { JobRow, JobsPage } from '../../api/jobs.ts';
@@ -63,6 +63,7 @@ export function Jobs({ answer: page, place, refresh: refreshPage, notify }: View
     { page: 'jobs', subject: topic, query, everyMs: REFRESH_MS },
     addressOf([], query),
   );
+  const [actedAt, setActedAt] = useState(Number.NEGATIVE_INFINITY);
   // The default tab is chosen only once, so that a refresh of the counts does not switch tabs under the reader.
   useEffect(() => {
     if (answer !== null && state === undefined) changeQuery({ topic, state: answer.state });
@@ -82,6 +83,7 @@ export function Jobs({ answer: page, place, refresh: refreshPage, notify }: View
   if (!isCurrent) return h(Fragment, null, tabs, h(Pending, { error }));
 
   const refresh = (): void => {
+    setActedAt(performance.now());
     feed.refresh();
     refreshPage();
   };
@@ -94,7 +96,7 @@ export function Jobs({ answer: page, place, refresh: refreshPage, notify }: View
     null,
     tabs,
     error === null ? null : h('div', { class: 'pad' }, h(Failed, { error })),
-    isSummed ? h(Failures, { group, jobs: answer, total: count, place }) : null,
+    isSummed ? h(Failures, { group, jobs: answer, total: count, actedAt, place }) : null,
     answer.state === 'deadLetter' && answer.isReadable
       ? h(DeadJobs, { list, place, topic: answer.topic })
       : [

@@ -85,8 +85,12 @@ function refusedText(sends: Sends | null): string {
 /** A shorter lower bound only says when the page was opened, and would make an old problem look new. */
 const MIN_BOUND_MS = 60_000;
 
-function ageText({ forMs, mayBeOlder }: Problem): string {
+const isOfGroup = ({ kind }: Pick<Problem, 'kind'>): boolean => kind === 'noMembers' || kind === 'consumerLag';
+
+function ageText({ kind, forMs, mayBeOlder }: Problem): string {
   if (forMs === null || forMs < (mayBeOlder ? MIN_BOUND_MS : 1_000)) return '';
+  // The time of a consumer group includes its earlier troubles of other kinds.
+  if (isOfGroup({ kind })) return `in trouble for ${formatDuration(forMs)}`;
   return `for ${mayBeOlder ? 'at least ' : ''}${formatDuration(forMs)}`;
 }
 
@@ -154,8 +158,7 @@ interface ProblemsProps {
 }
 
 function Problems({ problems, watched, unlisted }: ProblemsProps): JSX.Element {
-  const more =
-    unlisted + watched - problems.filter(({ kind }) => kind === 'noMembers' || kind === 'consumerLag').length;
+  const more = unlisted + watched - problems.filter(isOfGroup).length;
   return h(
     Panel,
     { title: counted(problems.length, 'problem') },

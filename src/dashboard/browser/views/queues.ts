@@ -25,7 +25,8 @@ export function Health({ queue, isPartial }: { readonly queue: QueueRow; readonl
       { title: troubleCause(trouble) },
       h(Status, { severity: severityOf(trouble) }, h('strong', null, text)),
       ' ',
-      h('bdi', { class: 'secondary' }, formatDuration(trouble.forMs)),
+      // The time includes earlier troubles of other kinds, so it must not read as the age of this one.
+      h('bdi', { class: 'secondary' }, `in trouble for ${formatDuration(trouble.forMs)}`),
     );
   if (isPartial || !isJudged || heldBy === 'pause') return h('span', { class: 'secondary' }, text);
   const hasDeaths = queue.hasNewDeadLetters || queue.isQuietAfterDeaths || queue.crashes;

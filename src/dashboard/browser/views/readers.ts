@@ -1,7 +1,7 @@
 import { h, type JSX } from 'preact';
 import type { TopicGroupRow } from '../../api/actions.ts';
 import type { PageBase } from '../../api/common.ts';
-import { formatCount, formatDuration } from '../../texts/format.ts';
+import { formatAtLeast, formatDuration } from '../../texts/format.ts';
 import { NameLink, NoneVisible } from '../elements.ts';
 import type { Column } from '../list.ts';
 
@@ -21,14 +21,14 @@ export function NoReaders(props: NoReadersProps): JSX.Element {
 }
 
 /** Columns for the consumer groups that read a topic. */
-export const READERS: readonly Column<TopicGroupRow>[] = [
+export const readerColumns = (isPartial = false): readonly Column<TopicGroupRow>[] => [
   { id: 'group', title: 'Consumer group', cell: ({ group }) => h(NameLink, { page: 'groups', name: group }) },
-  { id: 'lag', title: 'Lag', isNumber: true, cell: ({ lag }) => formatCount(lag) },
+  { id: 'lag', title: 'Lag', isNumber: true, cell: ({ lag }) => formatAtLeast(lag, isPartial) },
   {
     id: 'oldestMs',
     title: 'Oldest message',
     isNumber: true,
     cell: ({ lag, oldestMs }) => (lag === 0 ? '' : formatDuration(oldestMs)),
   },
-  { id: 'members', title: 'Members', isNumber: true, cell: ({ members }) => formatCount(members) },
+  { id: 'members', title: 'Members', isNumber: true, cell: ({ members }) => formatAtLeast(members, isPartial) },
 ];

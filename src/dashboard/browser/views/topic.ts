@@ -13,7 +13,7 @@ import { ActionButton, type ViewProps } from '../view.ts';
 import { BrokerPlaces } from './broker-places.ts';
 import { EvidencePanels } from './evidence.ts';
 import { PriorityBacklog } from './priorities.ts';
-import { NoReaders, READERS } from './readers.ts';
+import { NoReaders, readerColumns } from './readers.ts';
 import { permissionText } from './topics.ts';
 
 const QUEUES: readonly Column<TopicQueueRow>[] = [
@@ -69,7 +69,7 @@ export function TopicView({ answer, place, refresh, notify }: ViewProps<'topic'>
       hasMoreGroups && h('div', { class: 'more' }, 'These have the largest lag. Further groups read this topic.'),
       mayHaveMoreGroups && !hasMoreGroups && h('div', { class: 'more' }, UNASKED_GROUPS),
     ),
-    h(PriorityBacklog, { rows: answer.priorities?.backlog ?? [], groupCount: groups?.length ?? 0 }),
+    h(PriorityBacklog, { rows: answer.priorities?.backlog ?? [], groupCount: groups?.length ?? 0, isPartial }),
     h(
       Panel,
       { title: 'Queues', tools: h(Filter, { place, label: 'Filter by broker group' }) },
@@ -195,13 +195,13 @@ function Readers({ answer }: Pick<ViewProps<'topic'>, 'answer'>): JSX.Element {
   return groups.length > 0
     ? h(Table<TopicGroupRow>, {
         caption: 'Consumer groups',
-        columns: READERS,
+        columns: readerColumns(isPartial),
         rows: groups,
         keyOf: ({ group }) => group,
       })
     : h(NoReaders, {
         answer,
-        text: 'This command starts a consumer and prints the messages:',
+        text: 'Broadcasting groups are not listed. This command starts a consumer and prints the messages:',
         command: `ledgermq consume ${shellWord(topic)} --group billing --from first`,
       });
 }

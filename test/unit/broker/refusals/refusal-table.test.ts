@@ -23,3 +23,15 @@ test('the flag `parts` of a search by key is not taken for the parts of a send',
     { topic: 't' },
   ]);
 });
+
+test('a producer that begins a new sequence in one queue after another is not listed', () => {
+  const clock = new FakeClock();
+  const table = new RefusalTable(clock);
+  const producer = { clientId: 'c', address: '', agent: '', identity: null };
+  for (let second = 0; second < 10; second++) {
+    for (const code of ['UNKNOWN_PRODUCER', 'OUT_OF_SEQUENCE'] as const)
+      table.refused(producer, { op: Op.send, body: REQUESTS[Op.send] }, code);
+    clock.advance(1_000);
+  }
+  expect(table.rows()).toEqual([]);
+});

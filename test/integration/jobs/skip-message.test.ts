@@ -1,0 +1,145 @@
+/** Skipping one message of a stream, in each state that it can have at its owner. */
+import { expect, test } from 'vitest';
+import { GroupPort } from '../../../src/client/admin/group-port.ts';
+import { planSkip, skipAsPlanned } from '../../../src/client/admin/skip-message.ts';
+import { openCore } from '../../../src/client/open-core.ts';
+import { groupPage } from '../../../src/dashboard/answers/groups.ts';
+import { clusterOf } from '../../../src/dashboard/cluster.ts';
+import { sourcesOf } from '../../../src/dashboard/sources.ts';
+import type { ConsumeContext, LedgerClient, ReceivedMessage } from '../../../src/index.ts';
+import { query } from '../../unit/dashboard/fake-cluster.ts';
+import { type Cluster, simulate } from './cluster.ts';
+
+const QUEUE = { topic: 'orders', brokerName: 'a', queueId: 0 };
+const BILLING = { group: 'billing', topic: 'orders', consumeFromWhere: 'first', onError: () => {} } as const;
+const FOREVER = new Promise<void>(() => {});
+
+interface Stream extends Cluster {
+  readonly app: LedgerClient;
+  skip(offset: number): Promise<void>;
+}
+
+function withStream(messages: number, run: (stream: Stream) => Promise<void>): Promise<void> {
+  return simulate(1, ['a'], async (cluster) => {
+    const app = cluster.client();
+    await app.admin().createTopic('orders', { queues: 1 });
+    await app.producer().sendBatch(Array.from({ length: messages }, () => ({ topic: 'orders', body: 'x' })));
+
+    const port = new GroupPort(openCore(cluster.options, 'operator'));
+    const skip = async (offset: number): Promise<void> => {
+      await skipAsPlanned(port, await planSkip(port, { group: 'billing', ...QUEUE, offset }));
+      await cluster.sleep(1_000);
+    };
+    await run({ ...cluster, app, skip });
+  });
+}
+
+test('a hanging handler loses its slot and its signal, and its late failure causes no retry', () =>
+  withStream(3, async ({ app, skip, sleep }) => {
+    const got: number[] = [];
+    const hang = Promise.withResolvers<void>();
+    const signals: AbortSignal[] = [];
+    const handler = ({ offset }: ReceivedMessage, { signal }: ConsumeContext): Promise<void> | undefined => {
+      got.push(offset);
+      signals.push(signal);
+      return offset === 0 ? hang.promise : undefined;
+    };
+    await app.consumer({ ...BILLING, concurrency: 1, handler }).start();
+    await sleep(1_000);
+
+    await skip(0);
+    expect(signals.map(({ aborted }) => aborted)).toEqual([true, false, false]);
+    hang.reject(new Error('late'));
+    await sleep(60_000);
+    expect(got).toEqual([0, 1, 2]);
+  }));
+
+test('the late failure of a loop causes no retry', () =>
+  withStream(3, async ({ app, skip, sleep }) => {
+    const got: number[] = [];
+    const hang = Promise.withResolvers<void>();
+    void (async () => {
+      for await (const message of app.consumer(BILLING)) {
+        got.push(message.offset);
+        await (got.length === 1 ? hang.promise : message.ack()).catch(message.fail);
+      }
+    })();
+    await sleep(1_000);
+
+    await skip(0);
+    hang.reject(new Error('late'));
+    await sleep(60_000);
+    expect(got).toEqual([0, 1, 2]);
+  }));
+
+test.each(['hangs', 'fails'])('in order, the messages behind one that %s get a higher fencing token', (how) =>
+  withStream(3, async ({ app, skip, sleep }) => {
+    const tokens = new Map<number, number>();
+    const handler = async ({ offset }: ReceivedMessage, { fencingToken }: ConsumeContext): Promise<void> => {
+      tokens.set(offset, fencingToken);
+      if (offset === 0) await (how === 'hangs' ? FOREVER : Promise.reject(new Error('no')));
+    };
+    await app.consumer({ ...BILLING, ordered: true, handler }).start();
+    await sleep(1_000);
+
+    await skip(0);
+    expect([...tokens.keys()]).toEqual([0, 1, 2]);
+    expect(tokens.get(1)).toBeGreaterThan(tokens.get(0) as number);
+  }),
+);
+
+test('the rest of a batch comes again without a lost attempt, unless it is acknowledged', () =>
+  withStream(4, async ({ app, skip, sleep }) => {
+    const calls: string[] = [];
+    const batchHandler = async (messages: readonly ReceivedMessage[]): Promise<void> => {
+      calls.push(messages.map(({ offset, reconsumeTimes }) => `${offset}:${reconsumeTimes}`).join(' '));
+      if (calls.length === 1) await Promise.all([messages[2]?.ack(), FOREVER]);
+    };
+    await app.consumer({ ...BILLING, batchSize: 4, batchHandler }).start();
+    await sleep(2_000);
+
+    await skip(0);
+    expect(calls).toEqual(['0:0 1:0 2:0 3:0', '1:0 3:0']);
+  }));
+
+test('a paused consumer skips a message that it has not begun', () =>
+  withStream(3, async ({ app, skip, sleep }) => {
+    const got: number[] = [];
+    const consumer = app.consumer({ ...BILLING, handler: ({ offset }) => void got.push(offset) });
+    consumer.pause();
+    await consumer.start();
+
+    await skip(0);
+    consumer.resume();
+    await sleep(5_000);
+    expect(got).toEqual([1, 2]);
+  }));
+
+test('a group of workers is refused, because its finished jobs would run again', () =>
+  withStream(3, async ({ app, skip, sleep }) => {
+    await app.popConsumer({ ...BILLING, handler: ({ offset }) => (offset === 0 ? FOREVER : undefined) }).start();
+    await sleep(1_000);
+
+    await expect(skip(0)).rejects.toThrow('billing has workers, so remove the job instead');
+  }));
+
+test('after the first of two bad messages, the page of a stalled group offers the second', () =>
+  withStream(200, async ({ app, skip, sleep, options }) => {
+    const handler = ({ offset }: ReceivedMessage) => (offset === 0 || offset === 100 ? FOREVER : undefined);
+    await app.consumer({ ...BILLING, handler }).start();
+    const sources = sourcesOf(clusterOf(openCore(options, 'dashboard'), []));
+    const look = () => groupPage(sources, query({ group: 'billing' }));
+    for (let second = 0; second < 120; second += 5) await sleep(5_000).then(look);
+    expect(await look()).toMatchObject({ blockedAt: { offset: 0 }, stream: { trouble: { kind: 'stalled' } } });
+
+    await skip(0);
+    const pages = [];
+    for (let second = 0; second < 90; second += 2) pages.push(await look().finally(() => sleep(2_000)));
+
+    const stalled = pages.filter(({ stream }) => stream?.trouble?.kind === 'stalled');
+    expect(stalled[0], 'the leader has not noticed the skip yet').toBe(pages[0]);
+    for (const { cause, blockedAt } of stalled) {
+      expect(cause).not.toContain('catching up');
+      expect(blockedAt).toEqual({ ...QUEUE, offset: 100 });
+    }
+  }));
