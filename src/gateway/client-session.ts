@@ -34,7 +34,7 @@ const NO_FRAME = new Uint8Array(0);
 
 /**
  * Unanswered requests are limited by their kind, so that none can displace another. Pulls and pops may be parked, and
- * so may the waits for the ends of jobs. Sends, heartbeats and commits are among the others.
+ * so may the waits for the ends and events of jobs. Sends, heartbeats and commits are among the others.
  */
 export type RequestKind = 'pulls and pops' | 'waits for results' | 'requests';
 

@@ -1,7 +1,7 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import { type EventRow, MAX_EVENTS } from '../../protocol/operations/job-events.ts';
 import { Op } from '../../protocol/operations.ts';
-import type { ParseJson } from '../results/note-json.ts';
+import { type ParseJson, valueOfNote } from '../results/note-json.ts';
 import { lacksTopic } from './every-group.ts';
 import type { GroupPort } from './group-port.ts';
 import { lookInGroups } from './lookups.ts';
@@ -59,7 +59,8 @@ export interface JobHistory {
 }
 
 export function eventOf({ json, ...event }: EventRow, parse: ParseJson = JSON.parse): JobEvent {
-  return json === undefined ? event : { ...event, [event.type === 'progress' ? 'progress' : 'result']: parse(json) };
+  if (json === undefined) return event;
+  return { ...event, [event.type === 'progress' ? 'progress' : 'result']: valueOfNote(json, parse) };
 }
 
 /**

@@ -565,7 +565,13 @@ export const RESPONSES: { readonly [O in Exclude<keyof Responses, SendOp>]: Resp
     next: 'h',
   },
   [Op.jobHistory]: { events: [{ type: 'started', timeMs: 5, attempt: 1, consumer: 'w' }], isComplete: true },
-  [Op.jobEvents]: { events: [], next: [5, 9] },
+  [Op.jobEvents]: {
+    events: [],
+    next: [5, 9],
+    isBehind: false,
+    origin: { topicId: 1, incarnation: 7, shift: 0 },
+    nowMs: 6,
+  },
   [Op.jobQueueList]: { queues: [{ topic: 't', group: 'g', isRegistered: true }], next: 'h' },
   [Op.jobList]: {
     jobs: [

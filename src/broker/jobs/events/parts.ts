@@ -19,7 +19,7 @@ export interface EventParts {
 
 export const sizeOf = ({ text, stack, json }: EventRow): number => (text ?? stack ?? json ?? '').length;
 
-export function journalOf({ ids, context }: EventParts, group: string, topic: TopicState): JournalReader {
+export function journalOf({ ids, context }: EventParts, group: string, topic: Pick<TopicState, 'id'>): JournalReader {
   return new JournalReader(ids, context.state.journal.ownerOf(group, topic.id), context.state);
 }
 

@@ -111,7 +111,7 @@ type JournalSink = Pick<JournalStore, 'putEvent'>;
 /** Writes the journal. Apply reports single jobs, and this class joins neighbours with equal events into items. */
 export class JobJournal {
   /** Notified of each item. */
-  onEvent: ((owner: Owner) => void) | null = null;
+  onEvent: ((owner: Owner, type: JournalEvent) => void) | null = null;
   readonly #store: JournalSink;
   readonly #owners = new Map<string, Owner>();
   readonly #payload = new Uint8Array(JOURNAL_PAYLOAD_BYTES);
@@ -208,7 +208,7 @@ export class JobJournal {
 
     this.#place = null;
     this.#mask = 0;
-    this.onEvent?.(owner);
+    this.onEvent?.(owner, this.#type);
   }
 
   /** An attempt whose worker has not reported ended with its reservation, although a later entry records that. */

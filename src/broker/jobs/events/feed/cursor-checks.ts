@@ -1,0 +1,57 @@
+/** Refuses a cursor from which a follower would miss or repeat events. */
+import { LedgerError } from '../../../../protocol/errors.ts';
+import type { EventOrigin } from '../../../../protocol/operations/job-events.ts';
+import type { ListPlace } from '../../../../protocol/operations/job-lists.ts';
+import { firstOffsetFrom } from '../../../search/stored-entries.ts';
+import type { BrokerStateMachine } from '../../../state/state-machine.ts';
+import type { TopicState } from '../../../topics/state/topics.ts';
+import type { JournalStart } from '../journal-reader.ts';
+
+const LOST_END = 'its log has lost its end since the cursor was made, as in a restore or a forced promotion';
+
+export function eventsLost({ brokerName }: BrokerStateMachine, cause: string): LedgerError {
+  const remedy = 'Begin again without a cursor, or with a later time';
+  return new LedgerError(
+    'OFFSET_OUT_OF_RANGE',
+    `broker group ${brokerName} cannot tell all events: ${cause}. ${remedy}`,
+  );
+}
+
+export function originOf({ shift }: BrokerStateMachine, { id, incarnation }: TopicState): EventOrigin {
+  return { topicId: id, incarnation, shift: shift.current };
+}
+
+/** @param topic has the name that the follower asks for @throws LedgerError OFFSET_OUT_OF_RANGE */
+export function checkOrigin(state: BrokerStateMachine, origin: EventOrigin, topic: TopicState | undefined): void {
+  if (origin.shift !== state.shift.current) throw eventsLost(state, LOST_END);
+
+  // This also keeps a made-up origin from opening the events of another topic.
+  const hasSameId = state.topics.withId(origin.topicId) === topic;
+  if (!hasSameId || (topic !== undefined && topic.incarnation !== origin.incarnation))
+    throw eventsLost(state, 'the topic was deleted and created again since the cursor was made');
+}
+
+/**
+ * Call it after the read, because a trim can overtake that.
+ * @param after empty for a topic that has come to this broker group since the follower's last page
+ * @throws LedgerError OFFSET_OUT_OF_RANGE
+ */
+export async function checkPlace(
+  state: BrokerStateMachine,
+  start: JournalStart,
+  after: ListPlace,
+  topic: TopicState | undefined,
+): Promise<void> {
+  const [timeMs, position = 0] = after;
+  // Volumes that were put back from snapshots have lost the end without a new shift.
+  if (position > state.endPosition) throw eventsLost(state, LOST_END);
+  if (position >= start.position) return;
+
+  const isPassed = timeMs === undefined ? await hasJobsBefore(topic, start.position) : timeMs <= start.missingUntilMs;
+  if (isPassed) throw eventsLost(state, `it no longer has those until ${new Date(start.missingUntilMs).toISOString()}`);
+}
+
+async function hasJobsBefore(topic: TopicState | undefined, position: number): Promise<boolean> {
+  for (const queue of topic?.queues ?? []) if ((await firstOffsetFrom(queue, position)) > 0) return true;
+  return false;
+}

@@ -1,0 +1,102 @@
+import { ENTRY_HEADER_BYTES } from '../../../../log/layout.ts';
+import { formatMessageId } from '../../../../protocol/message-id.ts';
+import { Property } from '../../../../protocol/properties.ts';
+import { DEFAULT_BATCH_LIMITS } from '../../../../protocol/record-batch.ts';
+import { BatchReader } from '../../../../protocol/record-batch-reader.ts';
+import type { QueueState } from '../../../topics/state/topics.ts';
+import { Locator } from '../../lists/candidates.ts';
+import type { JournalReader } from '../journal-reader.ts';
+import type { EventParts } from '../parts.ts';
+import type { TakenIds } from '../state/taken-ids.ts';
+import type { EventTexts } from '../texts.ts';
+
+export interface JobName {
+  readonly msgId: string;
+  readonly tag?: string | undefined;
+  /** The message is a job of this group alone. */
+  readonly onlyGroup?: string | undefined;
+}
+
+interface Batch {
+  readonly position: number;
+  readonly messages: BatchReader;
+}
+
+/** Reads the ids and tags of jobs. Use one object for one request: it keeps what it has last read of each queue. */
+export class JobNames {
+  readonly #parts: EventParts;
+  readonly #locator: Locator;
+  readonly #journal: JournalReader;
+  readonly #texts: EventTexts;
+  readonly #batches = new Map<QueueState, Batch>();
+  readonly #repeated = new Map<QueueState, readonly TakenIds[]>();
+  #delayed: Batch | null = null;
+
+  constructor(parts: EventParts, journal: JournalReader, texts: EventTexts) {
+    this.#parts = parts;
+    this.#locator = new Locator(parts.reader);
+    this.#journal = journal;
+    this.#texts = texts;
+  }
+
+  /** @returns null if retention has deleted the job, and each entry that repeats its id @throws as Locator.locate() */
+  async inQueue(queue: QueueState, offset: number): Promise<JobName | null> {
+    const located = await this.#locator.locate(queue, offset);
+    if (located === null) return this.#asRepeated(queue, offset);
+    const { position, sizeBytes, messageIndex } = located.reference;
+
+    let batch = this.#batches.get(queue);
+    if (batch?.position !== position) {
+      batch = batchOf(position, await this.#parts.reader.stored(position, sizeBytes));
+      this.#batches.set(queue, batch);
+    }
+    return nameAt(batch, messageIndex);
+  }
+
+  /** @param position at which the batch was first stored @returns null if retention has deleted it */
+  async delayed(position: number, messageIndex: number): Promise<JobName | null> {
+    if (this.#delayed?.position !== position) {
+      const { context, entries } = this.#parts;
+      const entry = await entries.at(context.state.relocated.placeOf(position));
+      if (entry === null) return null;
+      this.#delayed = batchOf(position, entry);
+    }
+    return nameAt(this.#delayed, messageIndex);
+  }
+
+  /** The delivery or removal of an old job repeats its id, but not its tag (`../former-places.ts`). */
+  async #asRepeated(queue: QueueState, offset: number): Promise<JobName | null> {
+    const known = nameIn(this.#repeated.get(queue) ?? [], queue, offset);
+    if (known !== null) return known;
+
+    const { facts } = await this.#journal.ofJob(queue.queueId, offset);
+    for (const { position } of facts.filter(({ type }) => type !== 'finished').reverse()) {
+      const ids = (await this.#texts.at(position))?.ids ?? [];
+      const name = nameIn(ids, queue, offset);
+      if (name === null) continue;
+
+      this.#repeated.set(queue, ids);
+      return name;
+    }
+    return null;
+  }
+}
+
+function batchOf(position: number, entry: Uint8Array): Batch {
+  const bytes = entry.subarray(ENTRY_HEADER_BYTES);
+  return { position, messages: new BatchReader(bytes, 0, DEFAULT_BATCH_LIMITS, () => null) };
+}
+
+function nameAt({ messages }: Batch, index: number): JobName {
+  const msgId = messages.messageId(index);
+  if (!messages.hasValidProperties(index)) return { msgId };
+  return { msgId, tag: messages.tag(index), onlyGroup: messages.property(index, Property.onlyGroup) };
+}
+
+function nameIn(ids: readonly TakenIds[], { queueId }: QueueState, wanted: number): JobName | null {
+  for (const [inQueue, offset, count, high, low] of ids) {
+    if (inQueue === queueId && wanted >= offset && wanted < offset + count)
+      return { msgId: formatMessageId({ high, low: low + wanted - offset }) };
+  }
+  return null;
+}

@@ -1,0 +1,157 @@
+import { LedgerError } from '../../../../protocol/errors.ts';
+import type { EventRow } from '../../../../protocol/operations/job-events.ts';
+import { comparePlaces, type ListPlace } from '../../../../protocol/operations/job-lists.ts';
+import type { RequestBody, ResponseBody } from '../../../../protocol/operations.ts';
+import type { BrokerStateMachine } from '../../../state/state-machine.ts';
+import type { QueueState, TopicState } from '../../../topics/state/topics.ts';
+import { type Fact, type JournalReader, placeOfFact } from '../journal-reader.ts';
+import { type EventParts, isRemovedAt, journalOf, MAX_TEXT_BYTES, sizeOf } from '../parts.ts';
+import { EVERY_GROUP } from '../state/journal.ts';
+import { EventTexts, plainEventOf } from '../texts.ts';
+import { checkPlace, eventsLost } from './cursor-checks.ts';
+import { JobNames } from './job-names.ts';
+import { Walks } from './walks.ts';
+
+const MAX_READ_MS = 1_000;
+
+type Request = RequestBody<'jobEvents'>;
+type Read = Pick<ResponseBody<'jobEvents'>, 'events' | 'next' | 'isBehind'>;
+
+/** Lies behind the events of all applied entries, and before those of all later ones. */
+export const endOfLog = ({ logTimeMs, endPosition }: BrokerStateMachine): ListPlace => [logTimeMs, endPosition];
+
+/** Reads one page of a job queue's events, up to the end that the log had when the object was made. */
+export class PageReader {
+  readonly #parts: EventParts;
+  readonly #request: Request;
+  /** undefined: the topic is deleted, or has left this broker group. */
+  readonly #topic: TopicState | undefined;
+  readonly #journal: JournalReader;
+  readonly #texts: EventTexts;
+  readonly #names: JobNames;
+  readonly #walks: Walks;
+  readonly #end: ListPlace;
+  readonly #deadlineMs: number;
+
+  constructor(parts: EventParts, request: Request, topicId: number) {
+    const { clock, state } = parts.context;
+    this.#parts = parts;
+    this.#request = request;
+    this.#topic = state.topics.withId(topicId);
+    this.#journal = journalOf(parts, request.group, { id: topicId });
+    this.#texts = new EventTexts(parts.entries);
+    this.#names = new JobNames(parts, this.#journal, this.#texts);
+    this.#walks = new Walks(this.#journal, journalOf(parts, EVERY_GROUP, { id: topicId }), state.logTimeMs);
+    this.#end = endOfLog(state);
+    this.#deadlineMs = clock.monotonicMs() + MAX_READ_MS;
+  }
+
+  /** @throws LedgerError OFFSET_OUT_OF_RANGE, NOT_READY, REPAIRING */
+  async read(): Promise<Read> {
+    const { after, latest } = this.#request;
+    if (after === undefined)
+      return { events: latest === undefined ? [] : await this.#latest(latest), next: this.#end, isBehind: false };
+
+    const isAtEnd = comparePlaces(after, this.#end) >= 0;
+    const page = isAtEnd ? { events: [], next: after, isBehind: false } : await this.#after(after);
+    await checkPlace(this.#parts.context.state, this.#journal.start(), after, this.#topic);
+    return page;
+  }
+
+  async #after(after: ListPlace): Promise<Read> {
+    const { scheduler } = this.#parts.context;
+    const events: EventRow[] = [];
+    let bytes = 0;
+    let next = after;
+
+    for await (const { facts, upTo } of this.#walks.forwards(after[0] ?? 0)) {
+      const readUpTo = next;
+      for (const fact of facts) {
+        const place = placeOfFact(fact);
+        if (!this.#isWanted(fact) || comparePlaces(place, readUpTo) <= 0) continue;
+
+        // One entry can have two events with one place, and a cursor cannot lie between them.
+        const isFull = events.length >= this.#request.limit || bytes > MAX_TEXT_BYTES || this.#isLate;
+        if (isFull && events.length > 0 && comparePlaces(place, next) > 0) return { events, next, isBehind: true };
+
+        const rows = await this.#rowsOf(fact);
+        if (rows === null && events.length > 0) return { events, next, isBehind: true };
+        if (rows === null) throw this.#nameless(fact);
+
+        events.push(...rows);
+        for (const row of rows) bytes += sizeOf(row) + (row.tag?.length ?? 0);
+        next = place;
+        if (scheduler.shouldYield()) await scheduler.pause('request');
+      }
+
+      if (comparePlaces(upTo, this.#end) >= 0) break;
+      if (comparePlaces(upTo, next) > 0) next = upTo;
+      if (this.#isLate && next !== after) return { events, next, isBehind: true };
+      if (scheduler.shouldYield()) await scheduler.pause('request');
+    }
+    return { events, next: this.#end, isBehind: false };
+  }
+
+  /** The newest events that are found in time, oldest first. They are for display, so nameless ones are left out. */
+  async #latest(count: number): Promise<EventRow[]> {
+    const { scheduler } = this.#parts.context;
+    let newest: Fact[] = [];
+    for await (const steps of this.#walks.backwards()) {
+      let ofPeriod: Fact[] = [];
+      for await (const { facts } of steps) {
+        ofPeriod = [...ofPeriod, ...facts.filter((fact) => this.#isWanted(fact))].slice(-count);
+        if (scheduler.shouldYield()) await scheduler.pause('request');
+      }
+
+      newest = [...ofPeriod, ...newest].slice(-count);
+      if (newest.length === count || this.#isLate) break;
+    }
+
+    const events: EventRow[] = [];
+    for (const fact of newest) events.push(...((await this.#rowsOf(fact)) ?? []));
+    return events.slice(-count);
+  }
+
+  get #isLate(): boolean {
+    return this.#parts.context.clock.monotonicMs() >= this.#deadlineMs;
+  }
+
+  /** Entries that were applied during the read may have the same log time as the end. */
+  #isWanted({ type, position }: Fact): boolean {
+    return this.#request.types.includes(type) && position < (this.#end[1] as number);
+  }
+
+  /** @returns several rows for the lines of one note; null if the id of the job can no longer be told */
+  async #rowsOf(fact: Fact): Promise<EventRow[] | null> {
+    const { group } = this.#request;
+    if (this.#topic === undefined) return null;
+    if (fact.type === 'reset') return this.#texts.of(fact, false);
+
+    const queue = fact.isDelayed ? null : (this.#topic.queues[fact.queueId] as QueueState);
+    const naming = queue ? this.#names.inQueue(queue, fact.offset) : this.#names.delayed(fact.offset, fact.queueId);
+    const name = await naming.catch(askAgainIfMoved);
+    if (name === null) return null;
+
+    const { msgId, tag, onlyGroup = group } = name;
+    if (onlyGroup !== group) return [];
+
+    // Only a marked queue has results. In any other, the entry of an acknowledgement adds nothing to the event.
+    const isPlain = fact.type === 'finished' && !this.#parts.context.state.notes.isMarked(group, this.#topic.id);
+    const isRemoved =
+      fact.type === 'removed' || (queue !== null && isRemovedAt(this.#parts, group, queue, fact.offset));
+    const rows = isPlain ? [plainEventOf(fact)] : await this.#texts.of(fact, isRemoved);
+    return rows.map((row) => Object.assign(row, tag === undefined || isRemoved ? { msgId } : { msgId, tag }));
+  }
+
+  #nameless({ type, timeMs }: Fact): LedgerError {
+    const deleted = this.#topic === undefined ? 'its part of the topic is deleted' : 'retention has deleted the job';
+    const event = `the event "${type}" at ${new Date(timeMs).toISOString()}`;
+    return eventsLost(this.#parts.context.state, `${event} was not read yet, and ${deleted}`);
+  }
+}
+
+/** A read of a job that retention has just moved or deleted fails with the code that means a lost cursor here. */
+function askAgainIfMoved(error: unknown): never {
+  const isMoved = error instanceof LedgerError && error.code === 'OFFSET_OUT_OF_RANGE';
+  throw isMoved ? new LedgerError('NOT_READY', error.detail) : error;
+}
