@@ -45,7 +45,7 @@ export interface JobCopy {
   readonly options: AddOptions<KeepResult> & Pick<JobMessage, typeof JOB_PROPERTIES>;
 }
 
-/** @throws LedgerError JOB_NOT_FINISHED, MESSAGE_NOT_FOUND, CORRUPT_BATCH, and as JobAdmin.state() */
+/** @throws LedgerError JOB_NOT_FINISHED, MESSAGE_NOT_FOUND, BAD_REQUEST, and as JobAdmin.state() */
 export async function copyOfFinished(port: GroupPort, group: string, topic: string, job: JobRef): Promise<JobCopy> {
   checkNames(group, topic);
   const { msgId, groups: [found] = [] } = (await new JobAdmin(port).states(topic, job, group)) ?? {};
@@ -61,7 +61,7 @@ export async function copyOfFinished(port: GroupPort, group: string, topic: stri
 
   const message = await messageOf(port, group, topic, msgId);
   if (message === null) throw new LedgerError('MESSAGE_NOT_FOUND', `${cannot}: retention has deleted its body`);
-  if (!message.decodable) throw new LedgerError('CORRUPT_BATCH', `${cannot}: its sender has stored it damaged`);
+  if (!message.decodable) throw new LedgerError('BAD_REQUEST', `${cannot}: its sender has stored it damaged`);
 
   const { route } = await port.core.router.find(topic, port.timeoutMs);
   return { body: message.body, options: optionsOf(message, group, route) };

@@ -19,6 +19,7 @@ const STATUSES: Readonly<Partial<Record<ErrorCode, number>>> = {
   GROUP_NOT_FOUND: 404,
   MESSAGE_NOT_FOUND: 404,
   JOB_RUNNING: 409,
+  JOB_NOT_FINISHED: 409,
   SECOND_GROUP: 409,
   GROUP_MODE_CONFLICT: 409,
   FEATURE_LEVEL: 409,
@@ -57,6 +58,14 @@ export function warningHeader(...warnings: readonly (string | undefined)[]): Hea
   return text === '' ? {} : { 'ledgermq-warning': text.replace(/[^ -~]/g, '?') };
 }
 
+/** @param path of a new job. It is relative, because a proxy may have removed a prefix */
+export function locationHeader(
+  { name, group }: { readonly name: string; readonly group: string },
+  path: string,
+): Headers {
+  return { location: group === name ? path : `${path}?group=${encodeURIComponent(group)}` };
+}
+
 /** For warningHeader(). These jobs are stored, so the status of an error would make the client add them again. */
 export function runNowWarning(added: readonly AddedJob[]): string | undefined {
   const errors = added.flatMap(({ runNowError }) => runNowError ?? []);
@@ -78,6 +87,12 @@ export function problem(error: LedgerError): HttpAnswer {
 
 export function outcomeUnknown(cause: string): LedgerError {
   return new LedgerError('OUTCOME_UNKNOWN', `the job may or may not have been stored (${cause}). ${REPEAT}`);
+}
+
+/** Tells the client if the job may have been stored nevertheless. */
+export function refuseFailedAdd(thrown: unknown): never {
+  const error = errorOf(thrown);
+  throw error.retry === 'unknown' ? outcomeUnknown(error.causes.at(-1)?.message ?? error.message) : error;
 }
 
 /** Anything but a LedgerError is a defect here, and no fault of the request. */

@@ -2,16 +2,31 @@ import type { OwnCluster } from '../requests/own-brokers.ts';
 
 /** A proxy may put a prefix before it. */
 const PATH = /\/v1\/queues\/([^/]+)\/jobs(?:\/([^/]*)\/?)?$/;
-const JOB_VERB_PATH = /\/v1\/queues\/([^/]+)\/jobs\/([^/]+)\/(run|history)\/?$/;
-const VERB_PATH = /\/v1\/queues\/([^/]+)\/(?:(take|bulk|remove)|attempts\/([^/]*)\/(renew|log|finish|fail|return))\/?$/;
+const JOB_VERB_PATH = /\/v1\/queues\/([^/]+)\/jobs\/([^/]+)\/(run|rerun|history)\/?$/;
+const VERB_PATH =
+  /\/v1\/queues\/([^/]+)\/(?:(take|bulk|remove|times)|attempts\/([^/]*)\/(renew|log|finish|fail|return))\/?$/;
 
 export const PATHS =
-  '/v1/queues/QUEUE/ and then jobs, jobs/MSGID, jobs/MSGID/run, jobs/MSGID/history, bulk, remove, take, or attempts/RECEIPT/ with renew, log, finish, fail or return';
+  '/v1/queues/QUEUE/ and then jobs, jobs/MSGID, jobs/MSGID/run, jobs/MSGID/rerun, jobs/MSGID/history, bulk, remove, times, take, or attempts/RECEIPT/ with renew, log, finish, fail or return';
 
 /** A request waits for a leader for this long, as a producer's send does. */
 export const LEADER_WAIT_MS = 30_000;
 
-export type Verb = 'bulk' | 'run' | 'history' | 'remove' | 'take' | 'renew' | 'log' | 'finish' | 'fail' | 'return';
+/** `list` is in no path: it stands for GET …/jobs?state=. */
+export type Verb =
+  | 'bulk'
+  | 'list'
+  | 'times'
+  | 'run'
+  | 'rerun'
+  | 'history'
+  | 'remove'
+  | 'take'
+  | 'renew'
+  | 'log'
+  | 'finish'
+  | 'fail'
+  | 'return';
 
 /** The parts of a URL, still with their escapes. */
 export interface JobRoute {

@@ -1,5 +1,6 @@
 /** The routes for jobs. */
 
+import { STATES_WITH_LISTS } from '../../../../src/client/admin/listed-texts.ts';
 import { QUERIES } from '../../../../src/gateway/http-jobs/request-options.ts';
 import { formatReceipt } from '../../../../src/gateway/http-jobs/workers/receipt.ts';
 import { PASSWORD } from '../company.ts';
@@ -42,19 +43,27 @@ export const http: Channel = {
   probes: {
     GET: reads(...jobForms('GET')),
     history: reads((t) => ({ method: 'GET', path: pathOf(t, `jobs/${t.id}/history`) })),
+    list: reads(
+      ...STATES_WITH_LISTS.map((state) => (t: Target) => ({
+        method: 'GET',
+        path: pathOf(t, 'jobs', `&state=${state}`),
+      })),
+    ),
+    times: reads((t) => ({ method: 'GET', path: pathOf(t, 'times') })),
     take: consumes((t) => ({ path: pathOf(t, 'take', '&max=100') })),
     POST: changes((t) => ({ path: pathOf(t, 'jobs'), body: '{}' })),
     bulk: changes((t) => ({ path: pathOf(t, 'bulk'), body: '{"jobs":[{"body":1}]}' })),
     remove: changes((t) => ({ path: pathOf(t, 'remove', '&all&force') })),
     DELETE: changes(...jobForms('DELETE', '&force=true')),
     run: changes((t) => ({ path: pathOf(t, `jobs/${t.id}/run`) })),
+    rerun: changes((t) => ({ path: pathOf(t, `jobs/${t.id}/rerun`) })),
     renew: changes(attempt('renew')),
     log: changes((t) => ({ ...attempt('log')(t), body: 'a line' })),
     finish: changes(attempt('finish'), attempt('finish?take=100')),
     fail: changes(attempt('fail')),
     return: changes(attempt('return')),
   },
-  revealing: ['GET', 'history', 'take'],
+  revealing: ['GET', 'history', 'list', 'times', 'take'],
 
   async connect(company, user) {
     const headers = { authorization: `Basic ${btoa(`${user}:${PASSWORD}`)}`, 'content-type': 'application/json' };

@@ -18,6 +18,7 @@ function strict(node: object): z.core.JSONSchema.JSONSchema {
     allOf === undefined
       ? own
       : { ...resolved(allOf[0]), required: [...resolved(allOf[0]).required, ...allOf[1].required] };
+  if (schema.anyOf !== undefined) return { anyOf: schema.anyOf.map(strict) };
   if (schema.items !== undefined) return { ...schema, items: strict(schema.items) };
   if (schema.properties === undefined) return schema;
   const properties = Object.entries<object>(schema.properties).map(([name, each]) => [name, strict(each)]);

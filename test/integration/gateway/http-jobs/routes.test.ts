@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { QUERIES } from '../../../../src/gateway/http-jobs/request-options.ts';
-import { LedgerClient } from '../../../../src/index.ts';
+import { LedgerClient, NonRetryableError, type PoppedMessage } from '../../../../src/index.ts';
 import { OneBroker } from '../../../unit/server/one-broker.ts';
 import { API, beginUpload, call, resolved } from './http.ts';
 
@@ -34,8 +34,10 @@ test('the OpenAPI file has the options of each route', () => {
       const route = /\/jobs(\/\{msgId\})?$/.test(path) ? method.toUpperCase() : (path.split('/').at(-1) as string);
       described[route] = new Set([...(described[route] ?? []), ...query.map(({ name }) => name)]);
     }
+  // Lists share their path and method with lookups.
+  const { list, ...routes } = { ...QUERIES, GET: { ...QUERIES.GET, ...QUERIES.list } };
   expect(described).toEqual(
-    Object.fromEntries(Object.entries(QUERIES).map(([route, readers]) => [route, new Set(Object.keys(readers))])),
+    Object.fromEntries(Object.entries(routes).map(([route, readers]) => [route, new Set(Object.keys(readers))])),
   );
 
   const { body, base64, ...ofBulks } = API.components.schemas.BulkJob.properties;
@@ -76,6 +78,53 @@ test('a waiting job, a new one and one of a bulk go next', async () => {
   await jobs.pause();
   expect(await http('POST urgent/bulk', { body: bulk })).toMatchObject({ status: 409 });
   expect(await jobs.counts()).toMatchObject({ waiting: 0 });
+}, 60_000);
+
+test('jobs are listed by state in pages, and finished ones have their times', async () => {
+  const jobs = client.jobs('listed');
+  await jobs.add('first', { tag: 'mail', dedupKey: 'ann' });
+  await jobs.addMany([{ body: Uint8Array.of(0xff) }, { body: 'dies' }, { body: 'later', delayMs: 3_600_000 }]);
+  const listed = async (query: string) => (await http(`GET listed/jobs?${query}`)).json;
+  const first = await listed('state=waiting&limit=2');
+  const second = await listed(`state=waiting&cursor=${first.next}`);
+  expect([first.jobs.length, second.jobs.length, second.next]).toEqual([2, 1, null]);
+
+  const handler = (job: PoppedMessage): void => {
+    if (job.bodyBytes === 4) throw new NonRetryableError('no address');
+  };
+  await using _worker = await jobs.work(handler, { onError: () => {} });
+  await jobs.idle();
+  const times = { waitedMs: expect.any(Number), durationMs: expect.any(Number) };
+  expect((await listed('state=finished&key=ann&sinceMs=-1h')).jobs).toMatchObject([{ bodyStart: 'first', ...times }]);
+  expect((await listed('state=finished&untilMs=-1h')).jobs).toEqual([]);
+  expect((await listed('state=Dead-Letters&error=address')).jobs).toMatchObject([{ bodyStart: 'dies', attempts: 1 }]);
+  expect((await listed('state=delayed')).jobs).toMatchObject([{ dueAtMs: expect.any(Number) }]);
+  expect((await http('GET listed/times')).json.tags).toMatchObject([{ jobs: 1 }, { tag: 'mail', jobs: 1 }]);
+
+  const wrong = [
+    'state=done',
+    'state=waiting&untilMs=now',
+    'state=finished&limit=0',
+    'state=finished&cursor=x',
+    'state=finished&dedupKey=ann',
+  ];
+  for (const query of wrong) expect(await listed(query), query).toMatchObject({ status: 400 });
+}, 60_000);
+
+test('a finished job runs again, once for each Idempotency-Key, and keeps its charset', async () => {
+  const headers = { 'content-type': 'text/plain; charset=ISO-8859-1' };
+  const { msgId } = (await http('POST again/jobs?keepResult', { body: Buffer.from('Zoë', 'latin1'), headers })).json;
+  const rerun = (id: string) => http(`POST again/jobs/${id}/rerun`, { headers: { 'idempotency-key': 'once' } });
+  expect(await rerun(msgId)).toMatchObject({ status: 409, json: { code: 'JOB_NOT_FINISHED' } });
+  expect(await rerun(NO_JOB)).toMatchObject({ status: 404 });
+
+  const jobs = client.jobs('again');
+  await using _worker = await jobs.work((job) => job.text());
+  await jobs.idle();
+  const copy = await rerun(msgId);
+  expect(copy).toMatchObject({ status: 201, headers: { location: `../${copy.json.msgId}` } });
+  expect(await rerun(msgId)).toMatchObject({ status: 200, json: { msgId: copy.json.msgId, duplicate: true } });
+  expect(await jobs.result(copy.json.msgId)).toBe('Zoë');
 }, 60_000);
 
 test('requests with one key store one job', async () => {
