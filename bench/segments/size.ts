@@ -28,7 +28,7 @@ export async function measureSize(dir: string, load: { readonly rate: number; re
   const used = (...names: string[]): number => usedBytes(...names.map((name) => join(replica.dataDir, name)));
   const first = `commitlog/${segmentName(0)}`;
   const segmentBytes = (used(first, first + COMPRESSED, 'snapshot', 'outline') * logBytes) / SEGMENT_BYTES;
-  const indexBytes = used('consumequeue', 'index', 'keyindex') / jobs;
+  const indexBytes = used('consumequeue', 'index', 'keyindex', 'journal') / jobs;
   print({
     peer: 'ledgermq',
     mode: `size-${load.rate}`,

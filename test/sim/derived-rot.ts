@@ -8,7 +8,7 @@ import type { Prng } from './prng.ts';
  * Directories of files that are rebuilt from the log. All their contents have checksums (docs/internals/formats.md),
  * except the slots of an index file. These come after a million items, which no run writes.
  */
-const DIRECTORIES = ['outline', 'consumequeue', 'index', 'keyindex'] as const;
+const DIRECTORIES = ['outline', 'consumequeue', 'index', 'keyindex', 'journal'] as const;
 
 /**
  * Bytes to compare before and after a flipped one, to tell whether the place was overwritten: the size of the largest

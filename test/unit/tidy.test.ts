@@ -230,6 +230,13 @@ describe('tidy', () => {
     expect(reached).toEqual(new Set(replicated));
   });
 
+  test('no replicated file reads the journal, whose beginning can differ between replicas', () => {
+    const reads = /\b(findEvents|eventsBetween|eventsFrom)\b/;
+    expect(files.filter(({ path, text }) => isReplicated(path) && reads.test(text)).map(({ path }) => path)).toEqual(
+      [],
+    );
+  });
+
   test('code asks for a capability by its name, not for a feature level by its number', () => {
     const byNumber = /\bFEATURE_LEVELS\b|[fF]eatureLevel(\(\))? [<>]=? \d|\bcommand\(\s*\d+,\s*\d|readonly level = \d/;
     const others = files.filter(({ path }) => path !== 'src/broker/settings/state/feature-level.ts');

@@ -64,7 +64,7 @@ export function eventOf({ json, ...event }: EventRow, parse: ParseJson = JSON.pa
 }
 
 /**
- * The retry of a dead letter can be stored in another broker group, so several of them can have a part of a history.
+ * The replay of a dead letter can be stored in another broker group, so several of them can have a part of a history.
  * @returns null if no broker group has the job
  * @throws LedgerError UNKNOWN_OPERATION; the error of a broker group, unless another one has the job
  */

@@ -53,7 +53,7 @@ describe('bounds under a fault', () => {
       await cluster.metric(leader, 'nodejs_eventloop_lag_max_seconds');
       await send(cluster.client().producer(), 'stalls', CATCH_UP_MESSAGES);
       const sendingMs = 1000 * ((await cluster.metric(leader, 'nodejs_eventloop_lag_max_seconds')) ?? Number.NaN);
-      for (const name of ['index', 'keyindex'])
+      for (const name of ['index', 'keyindex', 'journal'])
         rmSync(join(cluster.local.replica(follower).dataDir, name), { recursive: true, force: true });
       const startMs = performance.now();
       await cluster.local.restart(follower, 120_000);

@@ -27,7 +27,8 @@ const POLL_MS = 100;
 const SHARES: readonly (readonly [directory: string, share: number])[] = [
   ['commitlog', 0.6],
   ['consumequeue', 0.15],
-  ['index', 0.05],
+  ['index', 0.03],
+  ['journal', 0.02],
   ['snapshot', 0.1],
   ['raft', 0.1],
 ];

@@ -2,6 +2,7 @@
  * Invariant: a finished or removed message leaves all disks within 7 days, and everything else stays. A small service
  * works now and then for a week, and then is quiet. Its log never fills a segment. The finished and removed messages
  * share batches with reminders, dead letters and a backlog, and lie beside an unread topic and an extended retention.
+ * The errors, stacks and lines of a job quote it, and must leave with it.
  *
  * A seed draws the replicas, and the power losses while segments end. Half of all seeds have `retentionBytes`, and half
  * a standby, which is promoted at some time. The machines sleep between the times at which a segment can end.
@@ -10,7 +11,9 @@
 import type { LedgerClient } from '../../../src/client/ledger-client.ts';
 import type { ReceivedMessage } from '../../../src/client/message.ts';
 import { NonRetryableError } from '../../../src/client/non-retryable-error.ts';
+import type { PoppedMessage } from '../../../src/client/pop/popped-message.ts';
 import type { Io } from '../../../src/io/io.ts';
+import { MAX_REASON } from '../../../src/protocol/operations/retries.ts';
 import { Violation } from '../checkers/violation.ts';
 import { Prng } from '../prng.ts';
 import { insist, sleep } from '../workloads/workload.ts';
@@ -69,6 +72,8 @@ class Service {
   /** How each message was sent, by mark. */
   readonly #batches = new Map<string, string>();
   readonly #delayedIds: string[] = [];
+  /** Jobs whose marks the brokers have stored in a stack and in a line. */
+  quotedJobs = 0;
 
   constructor(prng: Prng) {
     this.#prng = prng;
@@ -173,19 +178,35 @@ class Service {
     if (!this.hasDueMails(io.clock.wallMs())) return;
 
     const discarded: ReceivedMessage[] = [];
-    const handler = (job: ReceivedMessage): string => {
+    const ended: ReceivedMessage[] = [];
+    const handler = (job: PoppedMessage): string => {
       const mark = this.#check(job);
+      // The beginning of an error is its reason, and the rest goes to its stack.
+      const error = `no address for ${mark}`.padEnd(MAX_REASON) + mark;
+      job.log('mailing %s', mark);
+      if (job.tag === 'finished' && job.attempts === 0) throw new Error(error);
+
       this.#dueMs.delete(mark);
+      ended.push(job);
       if (job.tag === 'discarded') discarded.push(job);
-      if (job.tag === 'dead' || job.tag === 'discarded') throw new NonRetryableError(`no address for ${mark}`);
+      if (job.tag === 'dead' || job.tag === 'discarded') throw new NonRetryableError(error);
       this.endedMs.set(mark, io.clock.wallMs());
       return 'sent';
     };
-    const worker = await insist(io, () => client.jobs(MAILS).work(handler, { onError: () => {} }));
+    const options = { onError: () => {}, retryBackoffBaseMs: 50 };
+    const worker = await insist(io, () => client.jobs(MAILS).work(handler, options));
     while (this.hasDueMails(io.clock.wallMs())) await sleep(io, 100);
     await worker.close();
 
+    for (const job of ended) await this.#countQuotes(client, io, job);
     for (const { msgId, keys } of discarded) await this.#remove(client, io, MAILS, msgId, keys[0] as string);
+  }
+
+  async #countQuotes(client: LedgerClient, io: Io, { msgId, keys }: ReceivedMessage): Promise<void> {
+    const events = (await insist(io, () => client.jobs(MAILS).history(msgId)))?.events ?? [];
+    const quotes = (field: 'stack' | 'text'): boolean =>
+      events.some((event) => event[field]?.includes(keys[0] as string));
+    if (quotes('stack') && quotes('text')) this.quotedJobs++;
   }
 
   /** Each message that was to stay must still arrive. @throws Violation */
@@ -295,5 +316,7 @@ export async function quietWeeks(seed: number, hasLimit = seed % 4 < 2): Promise
   checkPresent(group, service);
   await promote();
   await group.act('all else arrives', PHASE_MS, (client, io) => service.readAll(client, io));
+  const hasFailures = service.marksOf('finished', 'discarded', 'dead').length > 0;
+  if (hasFailures && service.quotedJobs === 0) throw new Violation('not live', 'no stack or line has quoted a job');
   if (group.crashedEndings === 0) throw new Violation('not live', 'no replica crashed while a segment ended');
 }

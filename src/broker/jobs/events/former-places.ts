@@ -47,11 +47,10 @@ export function takenIdsOf(segments: Segments, group: string, queueId: number, r
 
   const all: TakenIds[] = [];
   let next = headroomBytes;
-  for (const { baseOffset, position, logTimeMs, sizeBytes, reference } of batches) {
+  for (const { baseOffset, logTimeMs, sizeBytes, reference } of batches) {
     const at = next;
     next += sizeBytes;
-    // A delayed job is stored before it enters its queue, and the copy of a backlog after that.
-    if (position >= lastPlace.position && logTimeMs > lastPlace.logTimeMs) continue;
+    if (logTimeMs > lastPlace.logTimeMs) break;
 
     const first = { bytes, at, index: reference?.messageIndex ?? 0, logTimeMs };
     if ((textOf(first, Property.onlyGroup) ?? group) !== group) continue;
