@@ -70,7 +70,7 @@ test("a group's controls are shown, and its dialogs begin with them and send wha
   await confirm('Save settings');
   await page.getByRole('button', { name: 'Limit…' }).click();
   await dialog.getByLabel('Jobs running').fill('many');
-  await dialog.getByText('Use a whole number.').waitFor();
+  await dialog.getByText('Use a whole number from 1 to 100,000.').waitFor();
   expect(await dialog.getByRole('button', { name: 'Save limit' }).isDisabled()).toBe(true);
   await dialog.getByLabel('Jobs running').fill('4');
   await confirm('Save limit');
