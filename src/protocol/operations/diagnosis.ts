@@ -165,7 +165,13 @@ export const diagnose = operation(49, {
 export const groupHandlerError = operation(170, {
   needs: { topic: 'Sub', group: 'Sub' },
   answeredBy: 'leader',
-  request: map({ group: name, topic: name, reason: textUpTo(MAX_REASON) }),
+  request: map({
+    group: name,
+    topic: name,
+    reason: textUpTo(MAX_REASON),
+    /** From a gateway, whose workers share its client id. */
+    worker: optional(name),
+  }),
   response: empty,
 });
 

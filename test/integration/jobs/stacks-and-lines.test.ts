@@ -51,6 +51,7 @@ describe('a stack', () => {
     'fail() in a batch': ['failed', { batchHandler: ([job]: PoppedMessage[]) => job?.fail(errorOf(sendMail)) }],
     'the last attempt': ['deadLetter', { handler: sendMail, maxAttempts: 1 }],
     'deadLetter()': ['deadLetter', { handler: (job: PoppedMessage) => job.deadLetter(errorOf(sendMail)) }],
+    'a timeout': ['failed', { handler: () => new Promise(() => undefined), consumeTimeoutMs: 500 }],
     'a cause': [
       'deadLetter',
       { handler: () => Promise.reject(new NonRetryableError('no', { cause: errorOf(sendMail) })) },
@@ -64,7 +65,8 @@ describe('a stack', () => {
         .popConsumer({ group: 'mails', topic: 'mails', ...QUIET, ...(options as object) })
         .start();
       await sleep(2_000);
-      expect(await eventsOf(job, type)).toMatchObject([{ stack: expect.stringContaining('at sendMail') }]);
+      const frame = way === 'a timeout' ? 'at timedOut' : 'at sendMail';
+      expect(await eventsOf(job, type)).toMatchObject([{ stack: expect.stringContaining(frame) }]);
     });
 
   scenario('is stored for fail() after pop()', async ({ client, mails, sleep, eventsOf }) => {
@@ -186,6 +188,23 @@ scenario(
   },
   LEVEL_14,
 );
+
+for (const [type, options] of [
+  ['failed', { consumeTimeoutMs: 500 }],
+  ['deadLetter', { consumeTimeoutMs: 500, maxAttempts: 1 }],
+] as const)
+  scenario(
+    `below feature level 15, a timeout is stored as ${type} without its stack`,
+    async ({ mails, sleep, eventsOf }) => {
+      const job = await mails.add('ann');
+      await mails.work(() => new Promise(() => undefined), { ...QUIET, ...options });
+      await sleep(2_000);
+
+      const [event] = await eventsOf(job, type);
+      expect([event?.reason, event?.stack]).toEqual([expect.stringContaining('consumeTimeoutMs'), undefined]);
+    },
+    LEVEL_14,
+  );
 
 describe("a worker's log", () => {
   scenario('names each dead letter, with the place of its error', async ({ mails, warnings }) => {

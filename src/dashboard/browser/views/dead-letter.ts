@@ -11,6 +11,10 @@ import { Timeline } from './job-history.ts';
 
 export function DeadLetterView({ answer, refresh, notify }: ViewProps<'deadLetter'>): JSX.Element {
   const { group, letter, reason, history, origin, content } = answer;
+  // A job that was retried can have died several times.
+  const stack = history?.events.findLast(
+    ({ type, timeMs }) => type === 'deadLetter' && timeMs === letter.diedMs,
+  )?.stack;
   const [draft, setDraft] = useState<Fields | null>(null);
   const zone = useTimeFormat().isUtc ? 'UTC' : 'local';
   const command = `ledgermq dlq retry ${shellWord(group)} ${letter.msgId}`;
@@ -64,7 +68,7 @@ export function DeadLetterView({ answer, refresh, notify }: ViewProps<'deadLette
       },
       reason === null
         ? h('p', { class: 'pad secondary' }, 'The handler did not report why it failed.')
-        : h(Preformatted, { title: 'Last error', text: reason }),
+        : h(Preformatted, { title: 'Last error', text: stack === undefined ? reason : `${reason}\n${stack}` }),
     ),
     h(FactsAndContent, { facts, content }),
     history !== undefined && h(Timeline, { key: letter.msgId, history }),
