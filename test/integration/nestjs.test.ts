@@ -419,6 +419,27 @@ test('a queue that is created in onModuleInit has its options before its worker 
   await vi.waitFor(() => expect(seen).toEqual([2, 0]), WAIT);
 });
 
+test('a method whose job is cancelled by its key cannot add that key, even through another client', async () => {
+  const jobs = client.jobs('documents');
+  const { promise: started, resolve } = Promise.withResolvers<void>();
+  const refusals: string[] = [];
+  class Splitter {
+    split(_: PoppedMessage, { signal }: JobContext): Observable<unknown> {
+      resolve();
+      const add = () => jobs.add('page', { keys: ['report'] }).catch(({ code }) => refusals.push(code));
+      return defer(() => once(signal, 'abort').then(add));
+    }
+  }
+  decorate(Splitter, 'split', OnJob('documents'));
+  await jobs.create();
+  await start({ providers: [Splitter] });
+  await jobs.add('split', { keys: ['report'] });
+  await started;
+
+  expect((await jobs.removeAll({ key: 'report', force: true })).removed).toBe(1);
+  await vi.waitFor(() => expect(refusals).toEqual(['RECEIPT_EXPIRED']), WAIT);
+});
+
 test('the value of a method, or the last one of its observable, is the result of its job', async () => {
   const Sums = defineJobs<{ part: { result: number }; total: { result: unknown[] } }>('sums');
   class Adder {

@@ -8,6 +8,7 @@ import { LetterFailures } from '../failures.ts';
 import { isForgotten, type JobStates, type State } from '../job-state.ts';
 import { earlyLossReason } from '../kept-results/status.ts';
 import type { NoteReader } from '../notes/note-reader.ts';
+import { isTombstone } from '../notes/tombstones.ts';
 import type { Trace, Tracer } from '../trace.ts';
 import type { JobLocation, Places } from './places.ts';
 import type { RecentJobs } from './recent-jobs.ts';
@@ -103,8 +104,13 @@ export class EndReader {
   }
 }
 
-const finishedWith = (json: string, wantsResult: boolean): EndOfJob =>
-  wantsResult && json !== '' ? { state: 'finished', json } : { state: 'finished' };
+const REMOVED: EndOfJob = { state: 'skipped', reason: 'it was removed' };
+
+/** An erased result still proves that its job has finished. So a waiting job runs, unless it reads that result. */
+function finishedWith(json: string, wantsResult: boolean): EndOfJob {
+  if (!wantsResult || json === '') return { state: 'finished' };
+  return isTombstone(json) ? REMOVED : { state: 'finished', json };
+}
 
 const NOT_RETAINED: EndOfJob = { state: 'unknown', reason: 'retention has deleted its end' };
 
@@ -112,7 +118,7 @@ const NOT_RETAINED: EndOfJob = { state: 'unknown', reason: 'retention has delete
 function endOf(found: State, { isComplete, isRolledBack }: Trace): EndOfJob {
   const { state, reason } = found;
   if (state === 'deadLetter') return { state, ...(reason !== undefined && { reason }) };
-  if (state === 'removed') return { state: 'skipped', reason: 'it was removed' };
+  if (state === 'removed') return REMOVED;
   if (state === 'notRetained' && isRolledBack) return { state: 'skipped', reason: 'its transaction was rolled back' };
   if (state === 'expired') return { state: 'skipped', reason: 'it has expired' };
   if (state === 'finished' || isForgotten(found))

@@ -15,10 +15,9 @@ import {
   type StateTable,
 } from '../../state/state-table.ts';
 import type { Topics } from '../../topics/state/topics.ts';
-import type { StoredNote } from '../notes/state/commands.ts';
 import type { KEPT_RESULT_COMMANDS } from './commands.ts';
 
-const MAX_SMALL_BYTES = 1024;
+export const MAX_SMALL_BYTES = 1024;
 export const topicFor = (json: string): ResultsTopic =>
   Buffer.byteLength(json) > MAX_SMALL_BYTES ? LARGE_RESULTS_TOPIC : RESULTS_TOPIC;
 
@@ -106,9 +105,10 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
 
   /**
    * Called when an entry with results is applied.
+   * @param accepted the JSON of each
    * @param hasRefused it has further results, which must never be packed
    */
-  add(accepted: readonly StoredNote[], hasRefused: boolean, { position, logTimeMs }: AppliedEntry): void {
+  add(accepted: readonly string[], hasRefused: boolean, { position, logTimeMs }: AppliedEntry): void {
     if (this.#tables.featureLevel < LevelOf.keptResults || accepted.length === 0) return;
     if (!this.#isOn) {
       this.#skippedTo = position + 1;
@@ -117,7 +117,7 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
 
     const base = this.#tables.segments.baseOf(position);
     const hashes = hasRefused ? [listHash('refused', position)] : [];
-    const topics = accepted.map(([, , , , json]) => topicFor(json));
+    const topics = accepted.map(topicFor);
 
     for (const topic of RESULTS_TOPICS) {
       const count = topics.filter((each) => each === topic).length;

@@ -74,11 +74,14 @@ export class UnpackedReader {
     hasRefused: boolean,
   ): Promise<ResultsOfEntry | null> {
     const [command] = commandsIn(entry);
-    if (command?.type !== 'popNotes' || command.kind !== 'result') return null;
+    const hasResults = command?.type === 'resultsErase' || (command?.type === 'popNotes' && command.kind === 'result');
+    if (!hasResults) return null;
 
     const { topicId, group } = command;
+    const notes =
+      command.type === 'popNotes' ? command.notes.map(([, , , id, json]) => [id, json] as const) : command.tombstones;
     const results: KeptResult[] = [];
-    for (const [, , , id, json] of command.notes) {
+    for (const [id, json] of notes) {
       if (topicFor(json) !== topic) continue;
       // Apply has indexed only the notes that it accepted.
       if (

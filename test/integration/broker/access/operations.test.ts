@@ -71,6 +71,7 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
   jobRetriesRun: [['Pub Topic:t', 'Sub Group:g']],
   jobRemoveAll: [['Pub Topic:t', 'Sub Group:g']],
   jobRemoveListed: [['Pub Topic:t', 'Sub Group:g']],
+  jobRemoveFinished: [['Pub Topic:t', 'Sub Group:g']],
   jobRevokeAll: [['Pub Topic:t', 'Sub Group:g']],
   jobsStopped: SUB_BOTH,
   pull: SUB_BOTH,

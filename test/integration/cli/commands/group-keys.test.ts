@@ -131,7 +131,7 @@ test('--force also ends the running jobs of a key', async () => {
   const started = Promise.withResolvers<AbortSignal>();
   await hooks.work((_, { signal }) => {
     started.resolve(signal);
-    return new Promise((resolve) => signal.addEventListener('abort', resolve));
+    return new Promise<void>((resolve) => signal.addEventListener('abort', () => resolve()));
   });
   const signal = await started.promise;
 

@@ -162,6 +162,7 @@ const CHANGES = {
   jobRetriesRun: changes((t) => ({ ...both(t), upTo: Number.MAX_SAFE_INTEGER })),
   jobRemoveAll: changes((t) => ({ ...both(t), ...NO_FILTER, state: undefined })),
   jobRemoveListed: changes((t) => ({ ...both(t), state: 'waiting', only: [[0, 1, t.queueId, t.offset]], after: [] })),
+  jobRemoveFinished: changes((t) => ({ ...both(t), id: t.id })),
   jobRevokeAll: changes((t) => ({ ...both(t), from: [], isFurtherWalk: false })),
   jobsStopped: changes((t) => ({ ...both(t), notice: '1.0' })),
   jobQueueRegister: changes((t) => ({ ...both(t), begin: 'first' })),

@@ -135,6 +135,7 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
   [Op.jobRetriesRun]: 'repeatable',
   [Op.jobRemoveAll]: 'repeatable',
   [Op.jobRemoveListed]: 'repeatable',
+  [Op.jobRemoveFinished]: 'repeatable',
   [Op.jobRevokeAll]: 'repeatable',
   [Op.jobsStopped]: 'reads',
   [Op.jobRun]: {

@@ -8,6 +8,9 @@ export type StoredNote = readonly [queueId: number, checkpoint: number, offset: 
 /** The progress of an unfinished job, and the place at which the job has reported it. */
 export type ProgressCopy = readonly [queueId: number, offset: number, id: string, json: string];
 
+/** The id of a job, and the text that takes the place of its result (`../tombstones.ts`). */
+export type Tombstone = readonly [id: string, json: string];
+
 export const NOTE_COMMANDS = {
   /**
    * Indexes the notes whose receipts are valid; a result also acknowledges its job. The results of the command are the
@@ -25,6 +28,12 @@ export const NOTE_COMMANDS = {
     group: text,
     topicId: number,
     copies: field<readonly ProgressCopy[]>(),
+  }),
+  /** Indexes each tombstone as the newest result of its job. It never shares its entry. */
+  resultsErase: command(232, LevelOf.erasedResults, {
+    group: text,
+    topicId: number,
+    tombstones: field<readonly Tombstone[]>(),
   }),
   /** Marks a job queue as one whose workers must know notes. */
   queueMark: command(251, LevelOf.jobNotes, { group: text, topicId: number }),

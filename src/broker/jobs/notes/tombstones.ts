@@ -1,0 +1,15 @@
+/**
+ * A result outlasts its job, and the table of removed jobs. So an erasure writes a *tombstone*: a newer result of the
+ * job, which is indexed, packed and deleted like any other. Readers take the newest result, and retention deletes the
+ * older one first.
+ */
+import { MAX_SMALL_BYTES } from '../kept-results/state.ts';
+
+/** No JSON begins with it. */
+const MARK = '\0';
+
+/** Small and large results have separate quotas, so a tombstone must be of the same kind as the result that it hides. */
+export const tombstoneFor = (json: string): string =>
+  Buffer.byteLength(json) > MAX_SMALL_BYTES ? MARK.padEnd(MAX_SMALL_BYTES + 1) : MARK;
+
+export const isTombstone = (json: string): boolean => json.startsWith(MARK);
