@@ -17,6 +17,7 @@ import { expiryOf } from '../../pop/serving/runnable.ts';
 import type { Asked } from '../../proposals/pending-commands.ts';
 import type { ReadResult } from '../../pull/pull-result.ts';
 import type { Segments } from '../../retention/state/segments.ts';
+import type { Command } from '../../state/commands.ts';
 import type { TopicState } from '../../topics/state/topics.ts';
 import type { EventParts } from './parts.ts';
 import { type TakenIds, takenHash } from './state/taken-ids.ts';
@@ -57,7 +58,9 @@ export function takenIdsOf(segments: Segments, group: string, queueId: number, r
 
     const inBatch = reference === undefined ? batchCount(bytes, at) : (reference.count ?? 1);
     const count = Math.min(inBatch, nextOffset - baseOffset);
-    const ids = [queueId, baseOffset, count, batchIdHigh(bytes, at), batchIdLow(bytes, at) + first.index] as const;
+    // A copy, because a long attempt keeps its ids.
+    const high = Uint8Array.from(batchIdHigh(bytes, at));
+    const ids = [queueId, baseOffset, count, high, batchIdLow(bytes, at) + first.index] as const;
     const expiresAtMs = lastExpiryOf(first, count);
     all.push(Number.isFinite(expiresAtMs) ? [...ids, expiresAtMs] : ids);
   }
@@ -73,7 +76,11 @@ function lastExpiryOf(first: ReadMessage, count: number): number {
 
 /** For a command that ends a job which may never have been delivered. */
 export function repeatingId(asked: Asked, queueId: number, offset: number, { high, low }: MessageId): Asked {
-  return { ...asked, envelope: { actor: asked.envelope?.actor ?? '', ids: [[queueId, offset, 1, high, low]] } };
+  return repeating(asked, [[queueId, offset, 1, high, low]]);
+}
+
+export function repeating(asked: Asked | undefined, ids: readonly TakenIds[]): Asked {
+  return { key: null, ...asked, envelope: { actor: asked?.envelope?.actor ?? '', ids } };
 }
 
 /** @returns a place for each entry that has repeated the id, newest first @throws LedgerError REPAIRING */
@@ -87,13 +94,19 @@ export async function formerPlacesOf(
   for (const position of (await index.findKey(0, takenHash(id), SEARCH)).positions) {
     if (scheduler.shouldYield()) await scheduler.pause('request');
     const { command, ids = [] } = (await texts.at(position)) ?? {};
-    if (command === undefined || !('group' in command && 'topicId' in command) || command.topicId !== topic.id)
-      continue;
+    if (command === undefined || !('group' in command)) continue;
 
     for (const [queueId, offset, count, high, low, expiresAtMs = Number.POSITIVE_INFINITY] of ids) {
       const hasId = id.low >= low && id.low < low + count && equalBytes(high, id.high);
-      if (hasId) places.push({ group: command.group, queueId, offset: offset + id.low - low, expiresAtMs });
+      if (hasId && isInTopic(command, topic, queueId, offset))
+        places.push({ group: command.group, queueId, offset: offset + id.low - low, expiresAtMs });
     }
   }
   return places;
+}
+
+/** One removal can have the dead letters of several topics. */
+function isInTopic(command: Command, { id }: TopicState, queueId: number, offset: number): boolean {
+  if (command.type !== 'jobCopiesRemove') return 'topicId' in command && command.topicId === id;
+  return command.copies.some(([topicId, inQueue, at]) => topicId === id && inQueue === queueId && at === offset);
 }

@@ -91,7 +91,7 @@ export class JobRuns {
     const firstMs = own.facts[0]?.timeMs ?? Number.MAX_SAFE_INTEGER;
     const resets = await journal.resets(queue.queueId, sighting === undefined ? firstMs : fromMs);
 
-    // The table of removed jobs forgets a job with its message.
+    // A crowded table of removed jobs forgets those whose messages are deleted. The journal still has their removal.
     const isInTable = isRemovedAt(this.#parts, group, queue, offset);
     return {
       ...place,

@@ -4,7 +4,7 @@ import type { Asked } from '../../proposals/pending-commands.ts';
 import type { Reader } from '../../pull/reader.ts';
 import type { CommandOf } from '../../state/commands.ts';
 import type { QueueState } from '../../topics/state/topics.ts';
-import { takenIdsOf } from './former-places.ts';
+import { repeating, takenIdsOf } from './former-places.ts';
 import type { TakenIds } from './state/taken-ids.ts';
 
 const NO_SESSION = { closed: false, congested: false };
@@ -51,7 +51,7 @@ export class LongAttempts {
     if (repeated.ids.length === 0 || repeated.position === lastPlace.position) return undefined;
 
     repeated.position = lastPlace.position;
-    return { key: null, envelope: { actor: '', ids: repeated.ids } };
+    return repeating(undefined, repeated.ids);
   }
 
   async #read(group: string, queue: QueueState, checkpoint: Checkpoint, into: Repeated): Promise<void> {

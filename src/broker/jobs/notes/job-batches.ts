@@ -6,8 +6,8 @@ import { Property } from '../../../protocol/properties.ts';
 import { BATCH_HEADER_BYTES, batchCount } from '../../../protocol/record-batch.ts';
 import { EntryType } from '../../../replica/types.ts';
 import { WHOLE_BATCH } from '../../references/state/delivery.ts';
-import { messageIndex } from '../../search/message-get.ts';
 import type { StoredPlace } from '../../search/stored-entries.ts';
+import { messageIndex } from '../../search/stored-entries.ts';
 import type { ReaderParts } from '../kept-results/kept-reader.ts';
 import { propertyOf } from '../trace.ts';
 

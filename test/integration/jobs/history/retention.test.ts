@@ -84,11 +84,16 @@ describe('after the trim of its message', () => {
     expect(await jobs.history(retried)).toEqual({ events: [kept], isComplete: false });
     expect(death?.stack).toContain('refuse');
 
+    const { next: cursor } = await jobs.events();
     await jobs.retry(retried);
     await jobs.remove(removed);
+    expect((await jobs.events({ cursor })).events).toMatchObject([{ type: 'removed', msgId: removed.msgId }]);
     await run();
     expect(await steps(retried)).toEqual(['deadLetter 1', 'retried', 'started 1', 'finished 1']);
     expect(await steps(removed)).toEqual(['deadLetter 1', 'removed']);
     expect(JSON.stringify(await jobs.history(removed))).not.toContain('closed');
+
+    await passHours(70);
+    expect((await jobs.state(removed))?.state).toBe('removed');
   });
 });
