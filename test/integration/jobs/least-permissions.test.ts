@@ -12,6 +12,7 @@ const PERMISSIONS = {
   sender: ['Pub Topic:q*'],
   worker: ['Sub Topic:q*', 'Sub Group:q*'],
   reader: ['Sub Topic:q*'],
+  support: ['Pub,Sub Topic:q*', 'Get Group:q*'],
   operator: ['All Topic:q*', 'All Group:*'],
 };
 type User = keyof typeof PERMISSIONS | 'admin';
@@ -181,6 +182,20 @@ describe.each(['worker', 'sender'] as const)('a %s', { timeout: 60_000 }, (user)
     for (const change of changes) await expect(change()).rejects.toThrow(/^NO_PERMISSION.*Update on Group/);
     expect(await controls()).toEqual(before);
   });
+});
+
+test('a rerun needs the permissions to read the job and to add one', { timeout: 60_000 }, async () => {
+  const name = 'q-rerun';
+  await admin.jobs(name).create();
+  const job = await sender.jobs(name).add('x', { keepResult: true });
+  await using _worker = await worker.jobs(name).work(() => {});
+  await admin.jobs(name).idle();
+
+  for (const client of [sender, worker, reader])
+    await expect(client.jobs(name).rerun(job)).rejects.toMatchObject(denied);
+  expect(await run('support', 'message', 'rerun', job.msgId, '--topic', name)).toMatchObject({ exit: 0 });
+  await admin.jobs(name).idle();
+  expect((await worker.jobs(name).times()).tags).toMatchObject([{ jobs: 2 }]);
 });
 
 test('a worker does not change a schedule', async () => {
