@@ -28,6 +28,7 @@ import { isAnyId } from '../search/find-message.ts';
 import type { Sources } from '../sources.ts';
 import { brokersPage } from './brokers.ts';
 import { deadLetterPage, deadLettersPage } from './dead-letters.ts';
+import { eventsPage } from './events.ts';
 import { groupPage, groupsPage } from './groups.ts';
 import { failuresPage, jobsPage } from './jobs.ts';
 import { messagePage, messagesPage } from './messages.ts';
@@ -47,6 +48,7 @@ const PAGES: { readonly [P in PageName]: (sources: Sources, query: Query) => Pro
   jobs: jobsPage,
   failures: failuresPage,
   times: timesPage,
+  events: eventsPage,
   parts: partsPage,
   topics: topicsPage,
   topic: topicPage,

@@ -1,5 +1,6 @@
 import type { TagTimes } from '../../client/admin/job-times-types.ts';
 import type { JobState, JobWait } from '../../client/results/job-state.ts';
+import type { EventRow } from '../../protocol/operations/job-events.ts';
 import type { ListedState } from '../../protocol/operations/job-lists.ts';
 import type { PageBase, Rows } from './common.ts';
 import type { BodyStart } from './messages.ts';
@@ -49,6 +50,20 @@ export interface JobsPage extends PageBase {
   readonly rows: readonly JobRow[];
   /** Pass it as `cursor` to go on; null = the end. A search that ends at its limit has it, even without rows. */
   readonly next: string | null;
+}
+
+export interface QueueEventRow extends Pick<EventRow, 'type' | 'timeMs'> {
+  /** null for a reset. */
+  readonly msgId: string | null;
+  /** Has users' text. */
+  readonly summary: string;
+}
+
+/** The latest events of a job queue, newest first. */
+export interface EventsPage extends PageBase {
+  /** false: the viewer may not read the topic, and gets no rows. */
+  readonly isReadable: boolean;
+  readonly rows: readonly QueueEventRow[];
 }
 
 export interface Frequent {

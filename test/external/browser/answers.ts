@@ -509,6 +509,7 @@ export const ANSWERS: Pages = {
       durationMs: { median: 340, p95: 31_000, max: 7 * MINUTE },
     })),
   },
+  events: { ...BASE, isReadable: true, rows: [] },
   parts: { ...BASE, rows: [], total: 0, page: 1, pages: 1, isComplete: true },
   failures: {
     ...BASE,

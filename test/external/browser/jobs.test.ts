@@ -197,6 +197,36 @@ test('the finished jobs come newest first over all queues, and a dead letter is 
   expect(delivered).toEqual(expect.arrayContaining([...first, ...(await jobKeys())]));
 });
 
+test('the latest events of a queue keep markup as text, and lead to their jobs', PATIENT, async () => {
+  const reports = client.jobs('reports');
+  await reports.create();
+  const [, { msgId = '' } = {}] = await reports.addMany([
+    { body: 'good', tag: 'monthly', keepResult: true },
+    { body: 'bad', tag: 'yearly' },
+  ]);
+  const handler = (job: ReceivedMessage): object => {
+    if (job.text() === 'bad') throw new NonRetryableError(`<b>no</b> ${'such template '.repeat(20)}`);
+    return { pages: 12 };
+  };
+  await using _worker = await reports.work(handler, { onError: () => {} });
+  await reports.idle();
+
+  await page.getByRole('navigation').first().waitFor();
+  await page.goto(`${origin}/#/jobs/reports`);
+  await page.getByRole('button', { name: 'Latest events' }).click();
+  const rows = page.getByRole('table', { name: 'Latest events' }).locator('tbody tr');
+  await expect.poll(() => rows.count(), PATIENT).toBe(4);
+  await takePictures(page, 'jobs-events');
+  expect(await violations(page)).toEqual([]);
+  await page.setViewportSize({ width: 390, height: 800 });
+  await takePictures(page, 'jobs-events-narrow');
+  await page.setViewportSize(WIDE);
+
+  await rows.filter({ hasText: '<b>no</b>' }).getByRole('link').click();
+  await page.getByRole('heading', { name: 'History' }).waitFor();
+  expect(page.url()).toContain(msgId);
+});
+
 test('the times of a tag lead to its finished jobs, and one of those runs again', PATIENT, async () => {
   await page.goto(`${origin}/#/jobs/sender?state=finished`);
   const tag = page.getByRole('table', { name: 'Times by tag' }).getByRole('link', { name: 'order.paid' });

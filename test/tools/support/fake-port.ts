@@ -18,6 +18,7 @@ export type Leaders = <O extends RequestOp>(
  */
 export function fakePort(brokerNames: readonly string[], askLeader: Leaders, parts: object = {}): GroupPort {
   const router = {
+    leader: () => ({ ready: true }),
     findBrokerNames: async () => brokerNames,
     findBrokers: async () => brokerNames.map((brokerName) => ({ brokerName, replicas: [{ replicaId: 1 }] })),
     find: () => Promise.reject(new LedgerError('NO_ROUTE')),

@@ -17,6 +17,7 @@ import { Controls, PauseButton, RemedyButton } from './group-controls.ts';
 import { PacePlots } from './group-pace.ts';
 import { PopConsumers } from './group-pops.ts';
 import { QueueTiles, StreamTiles } from './group-tiles.ts';
+import { LatestEvents } from './job-events.ts';
 import { Times } from './job-times.ts';
 import { Jobs, shownTopic, TopicChoice } from './jobs.ts';
 import { Health, severityOf } from './queues.ts';
@@ -100,6 +101,9 @@ export function GroupView(props: ViewProps<'group'>): JSX.Element {
     isNarrow && tiles,
     pop !== null && hasJobs ? h(Panel, { title: 'Jobs', tools: h(TopicChoice, props) }, h(Jobs, props)) : null,
     !isNarrow && tiles,
+    pop !== null && hasJobs
+      ? h(Folded, { title: 'Latest events' }, h(LatestEvents, { group, topic: shownTopic(answer, place) }))
+      : null,
     pop !== null && hasJobs
       ? h(
           Folded,

@@ -11,7 +11,7 @@ import { useTimeFormat } from '../settings.ts';
 /** Earlier events wait behind a button, so that the job's body stays in reach. */
 const SHOWN_EVENTS = 20;
 
-const SEVERITIES: { readonly [Type in EventRow['type']]?: Severity } = {
+export const SEVERITIES: { readonly [Type in EventRow['type']]?: Severity } = {
   finished: 'good',
   failed: 'warning',
   lost: 'warning',

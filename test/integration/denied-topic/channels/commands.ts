@@ -3,6 +3,7 @@ import type { Command } from 'commander';
 import { Exit } from '../../../../src/cli/context.ts';
 import { COMMANDS, createProgram } from '../../../../src/cli/program.ts';
 import { STATES_WITH_LISTS } from '../../../../src/client/admin/listed-texts.ts';
+import { JOURNAL_EVENTS } from '../../../../src/protocol/operations/job-events.ts';
 import { formatTransactionId } from '../../../../src/protocol/transaction-id.ts';
 import { cli } from '../../../unit/cli/run.ts';
 import { SALES } from '../company.ts';
@@ -43,6 +44,7 @@ const READS = {
   'group keys': reads(both),
   'group jobs': reads(...STATES_WITH_LISTS.map((state) => (t: Target) => `${both(t)} --state ${state}`)),
   'group times': reads(both),
+  'group events': reads((t) => `${both(t)} --json --limit 1000 --types ${JOURNAL_EVENTS.join()}`, both),
   'transaction list': reads(nothing, () => '--discarded'),
   'transaction show': reads(transaction),
   'message get': reads(
@@ -145,6 +147,7 @@ export const commands: Channel = {
     ...['get', 'query', 'dedup-key', 'list', 'status', 'history', 'export'].map((name) => `message ${name}`),
     ...['schedule', 'transaction', 'dlq'].flatMap((noun) => [`${noun} list`, `${noun} show`]),
     'definitions export',
+    'group events',
     'group jobs',
     'group keys',
     'group times',

@@ -34,6 +34,7 @@ const PAGES = {
   jobs: reads(topic, ...inState([...LISTED_STATES, 'finished'])),
   failures: reads(...inState(['retrying', 'deadLetter'])),
   times: reads(both),
+  events: reads(both),
   parts: reads((t) => ({ ...id(t), group: t.group })),
   messages: reads(
     id,
@@ -96,6 +97,7 @@ export const dashboard: Channel = {
     'jobs',
     'failures',
     'times',
+    'events',
     'messages',
     'message',
     'body',
