@@ -100,12 +100,13 @@ scenario('remove() hides all of a finished job, but only if the state is named',
   expect([await readable(ann, 'ann'), (await mails.state(ann))?.state]).toEqual([[], 'removed']);
 });
 
-scenario('with that state, a job that has not finished stays', async ({ mails, add, run }) => {
+scenario('with that state, a job that has not finished stays', async ({ mails, http, add, run }) => {
   const dead = await add('dead');
   await run(() => Promise.reject(new NonRetryableError('no such mailbox')));
   const jobs = [dead, await add('waiting'), await add('delayed', { delayMs: DAY_MS })];
 
   for (const job of jobs) expect(await mails.remove(job, FINISHED)).toBe(false);
+  expect((await http.call(`DELETE mails/jobs/${dead.msgId}?state=finished`)).status).toBe(404);
   expect((await mails.removeAll(FINISHED)).removed).toBe(0);
   expect(await mails.counts()).toMatchObject({ deadLetter: 1, waiting: 1, delayed: 1 });
   await expect(mails.remove(dead, { ...FINISHED, force: true })).rejects.toThrow('BAD_REQUEST');
@@ -182,6 +183,26 @@ scenario('a job that waits for an erased one runs, unless it reads the result', 
     state: 'deadLetter',
     reason: expect.stringContaining('is gone: it was removed'),
   });
+});
+
+scenario('each kind of removal names its user', async ({ mails, client, add, run }) => {
+  const inEachState = async (name: string): Promise<AddedJob[]> => {
+    const dead = await add(name, { tag: 'dead' });
+    const finished = await add(name);
+    await run((job) => (job.tag === 'dead' ? Promise.reject(new NonRetryableError('no such mailbox')) : 'done'));
+    const later = [{}, { orderingKey: 'a' }, { orderingKey: 'b' }, { delayMs: DAY_MS }, { delayMs: 2 * DAY_MS }];
+    return [dead, finished, ...(await Promise.all(later.map((options) => add(name, options))))];
+  };
+  const support = client();
+  const queue = support.jobs('mails');
+
+  const inBulk = await inEachState('ann');
+  for (const options of [{}, FINISHED]) await queue.removeAll({ ...options, key: 'ann' });
+  const singly = await inEachState('bob');
+  for (const job of singly) expect((await queue.remove(job)) || (await queue.remove(job, FINISHED))).toBe(true);
+
+  const ends = await Promise.all([...inBulk, ...singly].map(async (job) => (await mails.history(job))?.events.at(-1)));
+  expect(ends).toMatchObject(ends.map(() => ({ type: 'removed', by: support.clientId })));
 });
 
 scenario('erased jobs stay hidden when the table of removed jobs is full', async ({ mails, run, readable }) => {

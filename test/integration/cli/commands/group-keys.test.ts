@@ -142,6 +142,28 @@ test('--force also ends the running jobs of a key', async () => {
   expect(signal.aborted).toBe(true);
 }, 60_000);
 
+test('finished jobs are removed only with --state finished', async () => {
+  const broker = await SecureBroker.start();
+  onTestFinished(() => broker.stop());
+  const hooks = broker.client.jobs('hooks', { keepResult: true });
+  await hooks.create();
+  const { msgId } = await hooks.add('secret one');
+  await hooks.add('secret other');
+  await hooks.work((job) => job.text());
+  await hooks.idle();
+
+  const job = [msgId, '--topic', 'hooks', '--group', 'hooks'];
+  expect((await broker.cli('message', 'remove', ...job)).exit).toBe(1);
+  expect((await broker.cli('message', 'remove', ...job, '--state', 'waiting')).exit).toBe(2);
+  expect((await broker.cli('message', 'remove', ...job, '--state', 'finished')).exit).toBe(0);
+  expect((await broker.cli('message', 'status', ...job, '--json')).stdout).not.toContain('secret');
+  expect((await broker.cli('message', 'export', 'hooks')).stdout.match(/secret \w+/g)).toEqual(['secret other']);
+
+  const { stdout } = await broker.cli('group', 'remove-jobs', 'hooks', '--state', 'finished');
+  expect(stdout).toBe('hooks: 1 job of hooks removed\n');
+  expect((await broker.cli('message', 'export', 'hooks')).stdout).not.toContain('secret');
+}, 60_000);
+
 test('delayed jobs of a topic that another group reads are removed only with --cancel-delayed', async () => {
   const broker = await SecureBroker.start();
   onTestFinished(() => broker.stop());
