@@ -381,6 +381,7 @@ test('an injected queue replaces a reminder, which runs once when the time has a
   const seen: string[] = [];
   class Reminders {
     remind(job: PoppedMessage): void {
+      job.log('reminding');
       seen.push(job.text());
     }
   }
@@ -392,9 +393,12 @@ test('an injected queue replaces a reminder, which runs once when the time has a
 
   const reminders = app.get<JobQueue>(jobsToken('reminders'));
   await reminders.add('old', { dedupKey: 'k', delayMs: 3_600_000 });
-  await reminders.add('new', { dedupKey: 'k', delayMs: 7_200_000, replace: true });
+  const added = await reminders.add('new', { dedupKey: 'k', delayMs: 7_200_000, replace: true });
   await own.advance(7_200_000);
   expect(seen).toEqual(['new']);
+  expect((await reminders.history(added))?.events).toContainEqual(
+    expect.objectContaining({ type: 'log', text: 'reminding' }),
+  );
   await app.close();
 });
 

@@ -155,8 +155,6 @@ test('the failing host is found among 10,000 retries, and only its jobs are run,
   await page.getByText('after 1 attempt,').waitFor();
   const failure = page.getByRole('region', { name: 'History' }).getByRole('listitem').filter({ hasText: 'failed' });
   expect(await failure.innerText()).toMatch(/\d\d:\d\d:\d\d.*Attempt 1 failed.*on web-[12].*shop5\.example/s);
-  await failure.getByText('Stack').click();
-  await failure.getByText(/at .*deliver .*jobs\.test\.ts/).waitFor();
 });
 
 test('a delayed job is run early, and all other retries at once', PATIENT, async () => {
@@ -186,6 +184,9 @@ test('a delayed job is run early, and all other retries at once', PATIENT, async
   expect(await page.getByRole('region', { name: 'History' }).innerText()).toMatch(
     /Attempt 1 started.*failed for good.*on web-[12].*410 Gone/s,
   );
+  // Of so many failures, only a dead letter is sure to have its stack.
+  expect(await page.getByRole('region', { name: 'Last error' }).innerText()).toMatch(/at .*deliver .*jobs\.test\.ts/);
+  await takePictures(page, 'jobs-dead-letter');
 });
 
 test('the finished jobs come newest first over all queues, and a dead letter is not among them', PATIENT, async () => {

@@ -93,3 +93,15 @@ test('a property sets the time to live, and the gateway skips what has expired',
     20_000,
   );
 });
+
+test('the history of a job names the client that has received it', async () => {
+  const jobs = gateway.native.jobs('invoices');
+  await jobs.create({ queues: 1 });
+  const added = await jobs.add('first');
+  await received('invoices', 1);
+
+  // The id of a client has its host and process.
+  const consumer = expect.stringContaining(`@${process.pid}@`);
+  const events = [{ type: 'added' }, { type: 'started', consumer }, { type: 'finished' }];
+  expect(await jobs.history(added)).toMatchObject({ events });
+});
