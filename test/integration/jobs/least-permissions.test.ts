@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { LocalCluster } from '../../../src/cli/local/local-cluster.ts';
 import { LedgerClient } from '../../../src/index.ts';
+import { Op } from '../../../src/protocol/operations.ts';
 import { cli, type Ran } from '../../unit/cli/run.ts';
 
 const PASSWORD = 'a password for all';
@@ -193,6 +194,8 @@ test('a rerun needs the permissions to read the job and to add one', { timeout: 
 
   for (const client of [sender, worker, reader])
     await expect(client.jobs(name).rerun(job)).rejects.toMatchObject(denied);
+  const missing = { id: '0'.repeat(32), topic: name, group: name, queueId: 0, offset: 0 };
+  await expect(sender.jobs(name).core.askLeader('a', Op.messageGet, missing)).rejects.toMatchObject(denied);
   expect(await run('support', 'message', 'rerun', job.msgId, '--topic', name)).toMatchObject({ exit: 0 });
   await admin.jobs(name).idle();
   expect((await worker.jobs(name).times()).tags).toMatchObject([{ jobs: 2 }]);
