@@ -108,6 +108,19 @@ test('after a reset, a job is listed only by its last run', () =>
     expect(await bodiesIn(mails, { untilMs: first?.sinceMs as number })).toEqual([]);
   }));
 
+test('a finished job that was removed is not listed, has no time, and cannot run again', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const { mails } = await mailsIn(cluster);
+    const erased = await mails.add('erased', { tag: 'ann', keys: ['k'] });
+    await mails.add('stays', { keys: ['k'] });
+    await drain(mails);
+    await mails.removeAll({ state: 'finished', tag: 'ann' });
+
+    expect([await bodiesIn(mails), await bodiesIn(mails, { key: 'k' })]).toEqual([['stays'], ['stays']]);
+    expect((await mails.times()).tags).toMatchObject([{ tag: undefined, jobs: 1 }]);
+    await expect(mails.rerun(erased)).rejects.toThrow(/it was removed/);
+  }));
+
 test('a quiet queue reads only its own seconds, and a key reads none', () =>
   simulate(1, ['a'], async (cluster) => {
     const { app, mails } = await mailsIn(cluster);
