@@ -1,7 +1,7 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import type { BrokerContext } from '../context.ts';
-import { NO_KEY } from '../pop/by-key/key.ts';
-import { keyHashesOf, readForKeys } from '../pop/by-key/key-hashes.ts';
+import { KEYLESS, type KeyName } from '../pop/by-key/key.ts';
+import { keyNamesOf, readForKeys } from '../pop/by-key/key-hashes.ts';
 import { Phase } from '../pop/state/checkpoints.ts';
 import type { Reader } from '../pull/reader.ts';
 import type { QueueState } from '../topics/state/topics.ts';
@@ -28,17 +28,18 @@ export async function restingWith(
     [])
     if (checkpoint.delivery.phase === Phase.resting) resting.add(checkpoint.firstLeft());
   if (resting.size === 0) return [];
-  const hashes = new Map<number, number>();
+  const names = new Map<number, KeyName>();
   let unread = [...Float64Array.from(new Set(resting).add(offset)).sort()].filter((each) => each >= queue.minOffset);
   while (unread[0] !== undefined) {
     const read = await readForKeys(reader, queue, unread.slice(0, PER_READ));
     if (read === null || read.nextOffset <= unread[0])
       throw new LedgerError('NOT_READY', 'the keys of the jobs cannot be read yet; try again');
-    const hashOf = keyHashesOf(read);
-    for (const each of unread.slice(0, PER_READ)) if (each < read.nextOffset) hashes.set(each, hashOf(each));
-    unread = unread.filter((each) => !hashes.has(each));
+    const nameOf = keyNamesOf(read);
+    for (const each of unread.slice(0, PER_READ)) if (each < read.nextOffset) names.set(each, nameOf(each));
+    unread = unread.filter((each) => !names.has(each));
     if (scheduler.shouldYield()) await scheduler.pause('request');
   }
-  const hash = hashes.get(offset) ?? NO_KEY;
-  return hash === NO_KEY ? [] : [...resting].filter((each) => hashes.get(each) === hash);
+  const wanted = names.get(offset) ?? KEYLESS;
+  const isSame = ({ hash, text }: KeyName = KEYLESS): boolean => hash === wanted.hash && text === wanted.text;
+  return wanted === KEYLESS ? [] : [...resting].filter((each) => isSame(names.get(each)));
 }

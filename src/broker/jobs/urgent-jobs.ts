@@ -13,7 +13,7 @@
  */
 import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
 import type { BrokerContext } from '../context.ts';
-import { isUnbounded } from '../controls/state/group-controls.ts';
+import { hasKeyAmounts } from '../controls/state/own-limits.ts';
 import { StateLimits } from '../limits.ts';
 import type { PopService } from '../pop/service.ts';
 import { placeOf } from '../pop/state/pop-queue.ts';
@@ -60,8 +60,7 @@ export class UrgentJobs {
       return refusal('GROUP_MODE_CONFLICT', topic, `${group} runs its jobs first in, first out: use ordered: 'key'`);
 
     // The key may have older jobs in another queue, and a job with a checkpoint does not stop at a seal.
-    const perKey = controls.keyLimit(group, topic);
-    const followsKeys = pops.orders.has(group, topic) || (perKey !== undefined && !isUnbounded(perKey));
+    const followsKeys = pops.orders.has(group, topic) || hasKeyAmounts(controls.keyLimit(group, topic));
     const isSealed = seals
       .of(topic.id)
       .some(({ waiting, ends }) => waiting.has(group) && offset >= (ends[queueId] ?? 0));

@@ -15,6 +15,7 @@ export function holdOf({ heldBy, arePostponed }: BusyKey): Hold | null {
 }
 
 const HOLDS: Readonly<Record<NonNullable<BusyKey['heldBy']> | 'postponed', Hold>> = {
+  pause: { name: 'its pause', cause: 'It is paused; `ledgermq group resume` with `--ordering-key` ends that.' },
   concurrency: {
     name: 'concurrency',
     cause: 'It has reached the concurrency of a key; `ledgermq group fair` changes that.',

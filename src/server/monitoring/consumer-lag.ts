@@ -63,7 +63,7 @@ export async function consumerLags(
       if (popped !== undefined) {
         sum.invisible ??= { inProgress: 0, retrying: 0, postponed: 0 };
         countInvisible(popped, queue, logTimeMs, sum.invisible);
-        sum.invisible.postponed += countHeldByKeys(queue, popped, logTimeMs);
+        sum.invisible.postponed += totalOf(countHeldByKeys(queue, popped, logTimeMs));
       }
       if (popped !== undefined && popped.watcher !== null) {
         sum.blocked ??= new BlockedKeySummary();
@@ -85,3 +85,5 @@ export async function consumerLags(
   }
   return lags;
 }
+
+const totalOf = ({ common, own, paused }: ReturnType<typeof countHeldByKeys>): number => common + own + paused;

@@ -231,6 +231,7 @@ export const REQUESTS: { readonly [O in keyof Requests]: Requests[O] } = {
     group: 'g',
     limit: { ...groupLimit, perKey: { concurrency: 5, messages: 100, perMs: 60_000 } },
   },
+  [Op.groupKeyLimit]: { group: 'g', topic: 't', orderingKey: 'acme', limit: { concurrency: 5 }, isPaused: true },
   [Op.groupFair]: {
     group: 'g',
     topic: 't',
@@ -477,6 +478,7 @@ export const RESPONSES: { readonly [O in Exclude<keyof Responses, SendOp>]: Resp
   [Op.groupBackOff]: {},
   [Op.groupLimit]: { isKnown: true },
   [Op.groupFairLimit]: { isKnown: true },
+  [Op.groupKeyLimit]: { isKnown: true },
   [Op.groupFair]: { isKnown: true },
   [Op.groupKeys]: {
     keys: [

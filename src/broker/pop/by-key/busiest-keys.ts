@@ -9,7 +9,7 @@ import { refusalError } from '../../refusals/causes.ts';
 import type { Session } from '../../session.ts';
 import type { QueueState, TopicState } from '../../topics/state/topics.ts';
 import { messagesOf, textOf } from '../serving/read-messages.ts';
-import type { Key } from './key.ts';
+import type { Hold, Key } from './key.ts';
 import { readForKeys } from './key-hashes.ts';
 import { KeyIndex } from './key-index.ts';
 
@@ -29,8 +29,8 @@ interface Counted {
 }
 
 /**
- * Lists the ordering keys with the most unfinished messages. The index has only hashes, so each key is read from its
- * oldest message.
+ * Lists the ordering keys with the most unfinished messages. The index lacks the text of long keys, so each key is read
+ * from its oldest message.
  */
 export class BusiestKeys {
   readonly #context: BrokerContext;
@@ -110,12 +110,12 @@ function rowOf(queue: QueueState, index: KeyIndex, key: Key): Row {
     retrying,
     ...(counts.postponed > 0 && { postponed: counts.postponed }),
   };
-  return {
-    queue,
-    size,
-    listed:
-      heldBy === null
-        ? listed
-        : { ...listed, heldBy, ...(heldBy === 'retries' && key.hasTooManyPostponed && { arePostponed: true }) },
-  };
+  return { queue, size, listed: { ...listed, ...holdFields(heldBy, key) } };
+}
+
+/** Released clients refuse further values of `heldBy`. */
+function holdFields(hold: Hold | null, key: Key): Pick<ListedKey, 'heldBy' | 'arePostponed' | 'isPaused'> {
+  if (hold === null) return {};
+  if (hold === 'pause') return { heldBy: 'backOff', isPaused: true };
+  return { heldBy: hold, ...(hold === 'retries' && key.hasTooManyPostponed && { arePostponed: true }) };
 }

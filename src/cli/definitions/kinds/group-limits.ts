@@ -45,7 +45,7 @@ export const LIMITS_OF_GROUPS: Kind<Definition, ExistingLimit> = {
   async list(target) {
     const { controls } = await listControls(target);
     const shares = controls.flatMap(({ group, limits }) =>
-      limits.map(({ inProgress: _, reached: __, ...limit }) => ({ group, ...limit })),
+      limits.map(({ inProgress: _, reached: __, keys: ___, ...limit }) => ({ group, ...limit })),
     );
     const topics = [...new Set(shares.map(({ topic }) => topic))];
     const described = topics.length === 0 ? [] : await target.session.topics().describe(topics);

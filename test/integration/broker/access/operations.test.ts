@@ -149,6 +149,7 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
   groupBackOff: [['Sub Group:g']],
   groupLimit: [['Update Group:g']],
   groupFairLimit: [['Update Group:g']],
+  groupKeyLimit: [['Update Group:g']],
   groupFair: [['Update Group:g']],
   groupKeys: [...SEE_GROUP, ['Update Group:g']].map((ofGroup) => ['Sub Topic:t', ...ofGroup]),
   groupControls: [...SEE_GROUP, ['Update Group:g']],

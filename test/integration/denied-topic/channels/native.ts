@@ -212,6 +212,7 @@ const CHANGES = {
   groupBackOff: changes(group),
   groupLimit: changes(limitOf(Op.groupLimit)),
   groupFairLimit: changes(limitOf(Op.groupFairLimit)),
+  groupKeyLimit: changes(both),
   groupFair: changes(both),
   groupForget: changes(both),
   groupDelete: changes(group),

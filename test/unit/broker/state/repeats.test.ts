@@ -360,6 +360,18 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
     request: () => ({ group: 'g' }),
     meanwhile: async (broker, session) => void (await asked(broker, session, Op.groupPause, { group: 'g', forMs: 0 })),
   },
+  [Op.groupKeyLimit]: {
+    prepare: async (broker, session) =>
+      void (await asked(broker, session, Op.groupFair, { group: 'g', topic: 'T', parts: 1, isFair: true, perKey: {} })),
+    request: () => ({ group: 'g', topic: 'T', orderingKey: 'k', isPaused: true }),
+    meanwhile: async (broker, session) =>
+      void (await asked(broker, session, Op.groupKeyLimit, {
+        group: 'g',
+        topic: 'T',
+        orderingKey: 'k',
+        isPaused: false,
+      })),
+  },
   [Op.groupFair]: {
     request: () => ({ group: 'g', topic: 'T', parts: 1, isFair: true, perKey: {} }),
     meanwhile: async (broker, session) =>
