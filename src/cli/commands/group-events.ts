@@ -1,7 +1,7 @@
 import { type Command, InvalidArgumentError } from 'commander';
 import { parseExactly } from '../../base/exact-json.ts';
 import { printable } from '../../base/printable.ts';
-import { type EventPage, type EventQuery, JobEvents } from '../../client/admin/job-events.ts';
+import { type EventPage, type EventQuery, eventTypeOf, JobEvents } from '../../client/admin/job-events.ts';
 import type { JobEvent } from '../../client/admin/job-history.ts';
 import { eventsFrom } from '../../client/jobs/follow.ts';
 import { eventSummary } from '../../dashboard/texts/event-texts.ts';
@@ -38,11 +38,9 @@ export function registerEvents(group: Command, context: Context): void {
     .action((name: string, flags: EventsFlags) => showEvents(context, name, flags));
 }
 
-/** Also accepts `dead-letter`. */
 function typesOf(text: string): JournalEvent[] {
   return text.split(',').map((given) => {
-    const bare = given.toLowerCase().replace(/[-_ ]/g, '');
-    const type = JOURNAL_EVENTS.find((each) => each.toLowerCase() === bare);
+    const type = eventTypeOf(given);
     if (type === undefined) throw new InvalidArgumentError(`Use one or more of ${JOURNAL_EVENTS.join(', ')}`);
     return type;
   });

@@ -37,4 +37,8 @@ function rowOf(job: ListedJob): object {
   return { msgId, state, ...content, ...run };
 }
 
-const failureOf = ({ brokerName, error: { code, detail } }: FailedGroup): object => ({ brokerName, code, detail });
+export const failureOf = ({ brokerName, error: { code, detail } }: FailedGroup): object => ({
+  brokerName,
+  code,
+  detail,
+});

@@ -4,10 +4,10 @@ import type { OwnCluster } from '../requests/own-brokers.ts';
 const PATH = /\/v1\/queues\/([^/]+)\/jobs(?:\/([^/]*)\/?)?$/;
 const JOB_VERB_PATH = /\/v1\/queues\/([^/]+)\/jobs\/([^/]+)\/(run|rerun|history)\/?$/;
 const VERB_PATH =
-  /\/v1\/queues\/([^/]+)\/(?:(take|bulk|remove|times)|attempts\/([^/]*)\/(renew|log|finish|fail|return))\/?$/;
+  /\/v1\/queues\/([^/]+)\/(?:(take|bulk|remove|times|events)|attempts\/([^/]*)\/(renew|log|finish|fail|return))\/?$/;
 
 export const PATHS =
-  '/v1/queues/QUEUE/ and then jobs, jobs/MSGID, jobs/MSGID/run, jobs/MSGID/rerun, jobs/MSGID/history, bulk, remove, times, take, or attempts/RECEIPT/ with renew, log, finish, fail or return';
+  '/v1/queues/QUEUE/ and then jobs, jobs/MSGID, jobs/MSGID/run, jobs/MSGID/rerun, jobs/MSGID/history, bulk, remove, times, events, take, or attempts/RECEIPT/ with renew, log, finish, fail or return';
 
 /** A request waits for a leader for this long, as a producer's send does. */
 export const LEADER_WAIT_MS = 30_000;
@@ -17,6 +17,7 @@ export type Verb =
   | 'bulk'
   | 'list'
   | 'times'
+  | 'events'
   | 'run'
   | 'rerun'
   | 'history'

@@ -3,6 +3,7 @@
 import { STATES_WITH_LISTS } from '../../../../src/client/admin/listed-texts.ts';
 import { QUERIES } from '../../../../src/gateway/http-jobs/request-options.ts';
 import { formatReceipt } from '../../../../src/gateway/http-jobs/workers/receipt.ts';
+import { JOURNAL_EVENTS } from '../../../../src/protocol/operations/job-events.ts';
 import { PASSWORD } from '../company.ts';
 import { type Channel, changes, consumes, reads } from '../sweep.ts';
 import type { Target } from '../targets.ts';
@@ -50,6 +51,10 @@ export const http: Channel = {
       })),
     ),
     times: reads((t) => ({ method: 'GET', path: pathOf(t, 'times') })),
+    events: reads((t) => ({
+      method: 'GET',
+      path: pathOf(t, 'events', `&sinceMs=-10m&types=${JOURNAL_EVENTS.join()}`),
+    })),
     take: consumes((t) => ({ path: pathOf(t, 'take', '&max=100') })),
     POST: changes((t) => ({ path: pathOf(t, 'jobs'), body: '{}' })),
     bulk: changes((t) => ({ path: pathOf(t, 'bulk'), body: '{"jobs":[{"body":1}]}' })),
@@ -63,7 +68,7 @@ export const http: Channel = {
     fail: changes(attempt('fail')),
     return: changes(attempt('return')),
   },
-  revealing: ['GET', 'history', 'list', 'times', 'take'],
+  revealing: ['GET', 'history', 'events', 'list', 'times', 'take'],
 
   async connect(company, user) {
     const headers = { authorization: `Basic ${btoa(`${user}:${PASSWORD}`)}`, 'content-type': 'application/json' };

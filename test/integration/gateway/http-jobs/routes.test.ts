@@ -127,6 +127,16 @@ test('a finished job runs again, once for each Idempotency-Key, and keeps its ch
   expect(await jobs.result(copy.json.msgId)).toBe('Zoë');
 }, 60_000);
 
+test('a page of events is as the OpenAPI file describes it', async () => {
+  const jobs = client.jobs('followed');
+  await jobs.create();
+  const { next } = (await http('GET followed/events')).json;
+  const page = http(`GET followed/events?cursor=${next}&types=finished`, { headers: { prefer: 'wait=50' } });
+  const { msgId } = await jobs.add('x', { tag: 'mail', keepResult: true });
+  await using _worker = await jobs.work(() => ({ sent: true }));
+  expect((await page).json).toMatchObject({ events: [{ msgId, tag: 'mail', result: { sent: true } }], failed: [] });
+}, 60_000);
+
 test('requests with one key store one job', async () => {
   const first = await http('POST keyed/jobs?delayMs=5m', { headers: { 'idempotency-key': '"order 7"' } });
   const again = await http('POST keyed/jobs', { headers: { 'idempotency-key': 'order 7' } });
