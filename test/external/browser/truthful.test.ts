@@ -72,7 +72,7 @@ test('a reset of a running stream says “up to”', async () => {
   host.actionAnswers.previewReset = { ...ACTION_ANSWERS.previewReset, queues: [move], repeats: 10, skips: 21 };
   await open('groups/billing', 'Reset offsets…');
 
-  await expectText('will never get up to 21 messages and will get up to 10 messages again', 'reset');
+  await expectText('will skip up to 21 messages and will get up to 10 messages again', 'reset');
   await page.getByRole('cell', { name: 'up to 10' }).waitFor();
 });
 
@@ -105,6 +105,7 @@ test('a broadcasting group is not said to have read nothing', async () => {
 
   await page.getByText('each member has its own').waitFor();
   await expectText('This group broadcasts', 'broadcasting');
+  expect(await page.getByRole('table', { name: 'Members' }).textContent()).not.toContain('Lag');
 });
 
 test.each([

@@ -77,8 +77,9 @@ function retriesText({ retrying }: ResetPreview): string | null {
 export function Effect({ group, plan, hasJobs, isSkip = false }: EffectProps): JSX.Element {
   const { queues, repeats, skips, failed } = plan;
   const noun = hasJobs ? 'job' : 'message';
+  const skipped = amountOf(plan, 'skips', noun);
   const parts = [
-    skips > 0 ? `will never get ${amountOf(plan, 'skips', noun)}` : '',
+    skips > 0 ? `will ${skipped.startsWith('up to') ? 'skip' : 'never get'} ${skipped}` : '',
     repeats > 0 ? `will get ${amountOf(plan, 'repeats', noun)} again` : '',
   ].filter((part) => part !== '');
   const effect = parts.length === 0 ? `will neither skip nor repeat a ${noun}` : parts.join(' and ');

@@ -75,6 +75,9 @@ const MEMBERS: readonly Column<GroupMember>[] = [
   },
 ];
 
+/** The brokers do not know how far the members of a broadcasting group have read. */
+const BROADCASTING_MEMBERS = MEMBERS.filter(({ id }) => id !== 'queues' && id !== 'lag');
+
 /** Answers why a consumer group is behind. */
 export function GroupView(props: ViewProps<'group'>): JSX.Element {
   const { answer, place } = props;
@@ -192,6 +195,7 @@ function Filters({ filters }: Pick<GroupPage, 'filters'>): JSX.Element {
 
 function Members({ page }: { readonly page: GroupPage }): JSX.Element {
   const { members, memberCount } = page;
+  const columns = page.strategy === 'broadcasting' ? BROADCASTING_MEMBERS : MEMBERS;
   return h(
     Panel,
     { title: 'Members' },
@@ -203,7 +207,7 @@ function Members({ page }: { readonly page: GroupPage }): JSX.Element {
       : h(
           'div',
           null,
-          h(Table<GroupMember>, { caption: 'Members', columns: MEMBERS, rows: members, keyOf: ({ member }) => member }),
+          h(Table<GroupMember>, { caption: 'Members', columns, rows: members, keyOf: ({ member }) => member }),
           members.length < memberCount
             ? h(
                 'div',

@@ -425,6 +425,7 @@ describe('administration', () => {
         { ...lag, queueId: 1, committedOffset: 4 },
       ];
       if (request.op === Op.groupLag) return { logTimeMs: 0, queues };
+      if (request.op === Op.groupMembers) return { members: [] };
       return request.op === Op.groupResetOffset ? 'BUSY' : undefined;
     };
     const ran = await ask(script, [
