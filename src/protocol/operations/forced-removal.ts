@@ -1,4 +1,5 @@
-import { bool, list, map, optional, text, u53, type Value } from '../schema.ts';
+import { messageOffset } from '../offset-fields.ts';
+import { bool, list, map, optional, text, u16, u53, type Value } from '../schema.ts';
 import { empty } from './connection.ts';
 import { name, operation } from './operation.ts';
 
@@ -43,6 +44,8 @@ export const jobsRevoked = map({
   topic: name,
   /** The jobs were selected by this key. Their handlers must add no further job with it. */
   key: optional(text),
+  /** With `key`: the removal of these jobs is proposed, and the key applies to them without a renewal. */
+  proposed: optional(list(map({ queueId: u16, offset: messageOffset }))),
   /** Only this job was removed. In upper case. */
   id: optional(name),
   /** The worker answers with jobsStopped. */

@@ -260,6 +260,31 @@ test('in a backlog of 100,000 jobs, the running ones end first', () =>
     expect([steps[0], removed, await jobsLeft(queue)]).toEqual([1, 50_000, 50_000]);
   }));
 
+test('a chain of jobs ends although each of them is quicker than a commit', () =>
+  simulate(
+    1,
+    ['a'],
+    async (cluster) => {
+      const queue = await queueIn(cluster.client(), 'steps');
+      for (const from of REPLICAS)
+        for (const to of REPLICAS) cluster.links.set(hostOf('a', from), hostOf('a', to), { distanceMs: 25 });
+      await queue.work(async () => {
+        await cluster.sleep(20);
+        await queue.add('step', OF_KEY);
+      });
+
+      for (const afterMs of [1_000, 1_020, 1_040, 1_060]) {
+        await queue.add('step', OF_KEY);
+        await cluster.sleep(afterMs);
+        await queue.removeAll(CANCEL);
+        await cluster.sleep(1_000);
+        expect([await jobsLeft(queue), cluster.warnings]).toEqual([0, []]);
+      }
+    },
+    {},
+    REPLICAS,
+  ));
+
 test('if the leader fails before it has told the worker, the next one does', () =>
   simulate(1, ['a'], async (cluster) => {
     const queue = await queueIn(cluster.client(), 'pages');

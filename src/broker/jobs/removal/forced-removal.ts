@@ -68,8 +68,11 @@ export class ForcedRemoval {
     );
 
     const removals = new Removals(scope, commands, session);
+    const subject = subjectOf(request);
+    const remove = (): Promise<number> =>
+      removals.byForce(unfinished, copies, states, (jobs) => notices.proposed(subject, jobs));
     const removed = await notices
-      .telling(subjectOf(request), true, () => removals.byForce(unfinished, copies, states))
+      .telling(subject, true, remove)
       .finally(() => pops.receipts.removed(topic.name, group));
 
     if (from === undefined) return { removed, matched, from: [], isDone: false };

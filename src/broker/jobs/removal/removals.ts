@@ -60,8 +60,17 @@ export class Removals {
     return { removed: this.#removed, mayHaveMissed: this.#hasMetDelivered && relocated.changes !== changes };
   }
 
-  /** For jobs in their queues, whether they run or not. @returns the number of removed jobs @throws as of() */
-  async byForce(jobs: readonly Candidate[], copies: EarlierCopies, states: JobStates): Promise<number> {
+  /**
+   * For jobs in their queues, whether they run or not.
+   * @param onProposed gets the jobs that workers may have, before their removal is committed
+   * @returns the number of removed jobs @throws as of()
+   */
+  async byForce(
+    jobs: readonly Candidate[],
+    copies: EarlierCopies,
+    states: JobStates,
+    onProposed: (jobs: readonly Candidate[]) => void,
+  ): Promise<number> {
     const stateOf = ({ queue, offset }: Candidate): State => states.inQueue(this.#scope.group, queue, offset as number);
     await copies.remove(this.#asked);
 
@@ -69,7 +78,11 @@ export class Removals {
       const piece = jobs.slice(at, at + PER_ENTRY);
       // Runs of offsets take far less log than single revocations, but pass over the jobs that workers have.
       await this.#skip(piece.filter((job) => stateOf(job).state !== 'inProgress'));
-      await this.#revoke(piece.filter((job) => isUnfinished(stateOf(job))));
+
+      const running = piece.filter((job) => isUnfinished(stateOf(job)));
+      const revoked = this.#revoke(running);
+      onProposed(running);
+      await revoked;
     }
     return this.#removed;
   }

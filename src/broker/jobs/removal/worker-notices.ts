@@ -8,6 +8,7 @@ import type { ConsumerRegistry } from '../../pop/consumers/consumer-registry.ts'
 import type { Checkpoint } from '../../pop/state/checkpoints.ts';
 import { refusalError } from '../../refusals/causes.ts';
 import type { Session } from '../../session.ts';
+import type { Candidate } from '../lists/candidates.ts';
 
 /** How long a request waits for the workers. With `RECONNECT_MS`, it stays below the timeout of its client. */
 const CONFIRM_MS = 8_000;
@@ -19,8 +20,10 @@ const MAX_OPEN = 100_000;
 /** The clients that answer a notice. Brokers refuse those before 0.8.0. */
 const CONFIRMING_AGENT = /^ledgermq-node\/(?!0\.8\.)/;
 
+const listens = ({ closed, agent }: Session): boolean => !closed && CONFIRMING_AGENT.test(agent);
+
 /** Which jobs a removal is about. */
-type Subject = Omit<JobsRevoked, 'notice'>;
+type Subject = Omit<JobsRevoked, 'notice' | 'proposed'>;
 
 /** A push that its worker has not confirmed yet. */
 interface Notice {
@@ -34,7 +37,7 @@ interface Notice {
 /**
  * Tells workers that jobs were removed by force, and waits until they have stopped the handlers.
  *
- * A push names no jobs: the worker finds them by a renewal. So a push is safe to repeat, and none of this is replicated.
+ * The worker learns by a renewal which jobs it has lost. So a push is safe to repeat, and none of this is replicated.
  * A new leader does not know whom its predecessor has told, and therefore tells all workers of the queue.
  */
 export class WorkerNotices implements Lifecycle {
@@ -76,6 +79,24 @@ export class WorkerNotices implements Lifecycle {
     } finally {
       this.#observers.delete(observe);
       for (const session of holders) this.#tell(session, subject, needsAnswers);
+    }
+  }
+
+  /**
+   * Stops the follow-ups of jobs whose removal by key has just been proposed. If their workers heard of it only after
+   * the commit, a chain of jobs that are quicker than a commit would always be one job ahead.
+   */
+  proposed(subject: Subject, jobs: readonly Candidate[]): void {
+    if (subject.key === undefined) return;
+    const { pop } = this.#context.state;
+
+    const sessionOf = ({ queue, offset }: Candidate): Session | null => {
+      const checkpoint = pop.queue(subject.group, queue.topic.id, queue.queueId)?.checkpointWith(offset as number);
+      return (checkpoint && this.#registry.holderOf(checkpoint)?.session) ?? null;
+    };
+    for (const [session, own] of Map.groupBy(jobs, sessionOf)) {
+      const proposed = own.map(({ queue, offset }) => ({ queueId: queue.queueId, offset: offset as number }));
+      if (session !== null && listens(session)) session.push(PushKind.jobsRevoked, { ...subject, proposed });
     }
   }
 
@@ -132,7 +153,7 @@ export class WorkerNotices implements Lifecycle {
   }
 
   #tell(session: Session, subject: Subject, needsAnswer: boolean): void {
-    if (session.closed || !CONFIRMING_AGENT.test(session.agent)) return;
+    if (!listens(session)) return;
     const { clock, replica } = this.#context;
 
     // The term keeps a late answer to an earlier leader from confirming this notice.
