@@ -82,9 +82,7 @@ describe('pages', () => {
     ]);
 
     await jobs.runNow(hastened?.msgId as string);
-    expect((await jobs.events({ cursor: next })).events).toMatchObject([
-      { type: 'hastened', msgId: hastened?.msgId, tag: 'late' },
-    ]);
+    expect((await jobs.events({ cursor: next })).events).toMatchObject([{ type: 'hastened', msgId: hastened?.msgId }]);
   });
 
   scenario('a group gets no event of the retry of another group', async ({ app, jobs }) => {
@@ -100,6 +98,29 @@ describe('pages', () => {
     await finishAll(audit);
     expect((await readAll(audit, { cursor: next })).events.map(({ type }) => type)).toEqual(['started', 'finished']);
   });
+
+  scenario(
+    'a removed job hides its tag and errors, also after the trim of its message',
+    async ({ jobs, passHours, sleep }) => {
+      const added = await jobs.add('x', { tag: 'secret' });
+      for (const hours of [24, 40]) await passHours(hours);
+      const { next } = await jobs.events();
+      const worker = await jobs.work(() => Promise.reject(new Error('secret')), {
+        ...QUIET,
+        retryBackoffBaseMs: 60_000,
+      });
+      await sleep(1_000);
+      await worker.close();
+      const read = async (): Promise<string> => JSON.stringify((await jobs.events({ cursor: next })).events);
+      expect(await read()).toContain('secret');
+
+      await jobs.remove(added);
+      expect(await read()).not.toContain('secret');
+      for (const hours of [24, 24]) await passHours(hours);
+      expect(await read()).toContain('"failed"');
+      expect(await read()).not.toContain('secret');
+    },
+  );
 
   scenario('a page does not end between the lines of one note', async ({ jobs }) => {
     const { next } = await jobs.events();

@@ -5,8 +5,9 @@ import { DEFAULT_BATCH_LIMITS } from '../../../../protocol/record-batch.ts';
 import { BatchReader } from '../../../../protocol/record-batch-reader.ts';
 import type { QueueState } from '../../../topics/state/topics.ts';
 import { Locator } from '../../lists/candidates.ts';
-import type { JournalReader } from '../journal-reader.ts';
+import type { Fact, JournalReader } from '../journal-reader.ts';
 import type { EventParts } from '../parts.ts';
+import { BLOCK } from '../state/journal.ts';
 import type { TakenIds } from '../state/taken-ids.ts';
 import type { EventTexts } from '../texts.ts';
 
@@ -15,6 +16,8 @@ export interface JobName {
   readonly tag?: string | undefined;
   /** The message is a job of this group alone. */
   readonly onlyGroup?: string | undefined;
+  /** Only if its message is deleted: the table of removed jobs then no longer has it. */
+  readonly isRemoved?: boolean;
 }
 
 interface Batch {
@@ -29,7 +32,7 @@ export class JobNames {
   readonly #journal: JournalReader;
   readonly #texts: EventTexts;
   readonly #batches = new Map<QueueState, Batch>();
-  readonly #repeated = new Map<QueueState, readonly TakenIds[]>();
+  readonly #blocks = new Map<QueueState, { readonly base: number; readonly facts: readonly Fact[] }>();
   #delayed: Batch | null = null;
 
   constructor(parts: EventParts, journal: JournalReader, texts: EventTexts) {
@@ -66,17 +69,18 @@ export class JobNames {
 
   /** The delivery or removal of an old job repeats its id, but not its tag (`../former-places.ts`). */
   async #asRepeated(queue: QueueState, offset: number): Promise<JobName | null> {
-    const known = nameIn(this.#repeated.get(queue) ?? [], queue, offset);
-    if (known !== null) return known;
+    const base = offset - (offset % BLOCK);
+    let block = this.#blocks.get(queue);
+    if (block?.base !== base) {
+      block = { base, facts: (await this.#journal.ofBlock(queue.queueId, offset)).facts };
+      this.#blocks.set(queue, block);
+    }
 
-    const { facts } = await this.#journal.ofJob(queue.queueId, offset);
-    for (const { position } of facts.filter(({ type }) => type !== 'finished').reverse()) {
-      const ids = (await this.#texts.at(position))?.ids ?? [];
-      const name = nameIn(ids, queue, offset);
-      if (name === null) continue;
-
-      this.#repeated.set(queue, ids);
-      return name;
+    const facts = block.facts.filter((fact) => fact.offset === offset && fact.type !== 'finished');
+    const isRemoved = facts.some(({ type }) => type === 'removed');
+    for (const { position } of facts.reverse()) {
+      const msgId = idIn((await this.#texts.at(position))?.ids ?? [], queue, offset);
+      if (msgId !== null) return { msgId, isRemoved };
     }
     return null;
   }
@@ -93,10 +97,10 @@ function nameAt({ messages }: Batch, index: number): JobName {
   return { msgId, tag: messages.tag(index), onlyGroup: messages.property(index, Property.onlyGroup) };
 }
 
-function nameIn(ids: readonly TakenIds[], { queueId }: QueueState, wanted: number): JobName | null {
+function idIn(ids: readonly TakenIds[], { queueId }: QueueState, wanted: number): string | null {
   for (const [inQueue, offset, count, high, low] of ids) {
     if (inQueue === queueId && wanted >= offset && wanted < offset + count)
-      return { msgId: formatMessageId({ high, low: low + wanted - offset }) };
+      return formatMessageId({ high, low: low + wanted - offset });
   }
   return null;
 }

@@ -137,10 +137,10 @@ export class PageReader {
 
     // Only a marked queue has results. In any other, the entry of an acknowledgement adds nothing to the event.
     const isPlain = fact.type === 'finished' && !this.#parts.context.state.notes.isMarked(group, this.#topic.id);
-    const isRemoved =
-      fact.type === 'removed' || (queue !== null && isRemovedAt(this.#parts, group, queue, fact.offset));
-    const rows = isPlain ? [plainEventOf(fact)] : await this.#texts.of(fact, isRemoved);
-    return rows.map((row) => Object.assign(row, tag === undefined || isRemoved ? { msgId } : { msgId, tag }));
+    // The event of a delayed job leads to no offset, so it cannot tell whether the job was removed later.
+    const isHidden = queue === null || name.isRemoved === true || isRemovedAt(this.#parts, group, queue, fact.offset);
+    const rows = isPlain ? [plainEventOf(fact)] : await this.#texts.of(fact, isHidden);
+    return rows.map((row) => Object.assign(row, tag === undefined || isHidden ? { msgId } : { msgId, tag }));
   }
 
   #nameless({ type, timeMs }: Fact): LedgerError {
