@@ -38,6 +38,8 @@ export interface Job {
   msgId?: string;
   brokerName?: string;
   fate: Fate;
+  /** An operator has removed it after it had finished. */
+  isErased?: true;
 }
 
 /** All jobs that the application has added, and what the journal says about them. */
@@ -110,6 +112,9 @@ export class Account {
 
 export const runsOf = (jobs: readonly Job[]): Run[] =>
   jobs.flatMap(({ runs }) => runs).sort((a, b) => a.beganAt - b.beganAt);
+
+/** What the cluster must say of a job that has met its fate. */
+export const stateOf = ({ fate, isErased }: Job): Fate => (isErased ? 'removed' : fate);
 
 export const countOf = ({ runs }: Job, outcome: Outcome): number =>
   runs.filter((run) => run.outcome === outcome).length;

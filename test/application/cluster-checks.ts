@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
 import { LedgerError } from '../../src/index.ts';
-import { describeJob, type Job } from './account.ts';
+import { describeJob, type Job, stateOf } from './account.ts';
+import { historyAgrees } from './history-checks.ts';
 import type { Stage } from './stage.ts';
 
 /** Each lookup reads the log, so only some jobs of a bulk are looked up. */
@@ -46,8 +47,9 @@ export async function statesAgree(stage: Stage, jobs: readonly Job[]): Promise<v
       .slice(0, LOOKUPS_OF_A_FEATURE)
       .map(async (job) => {
         const state = (await stage.operate(() => stage.web.state(job.msgId as string)))?.state ?? 'not found';
-        assert.equal(state, job.fate, `the cluster says ${state} of ${describeJob(job)}`);
-        if (job.fate === 'removed') await assertUnreadable(stage, job);
+        assert.equal(state, stateOf(job), `the cluster says ${state} of ${describeJob(job)}`);
+        if (state === 'removed') await assertUnreadable(stage, job);
+        await historyAgrees(stage, job);
       });
     await Promise.all(lookups);
   }

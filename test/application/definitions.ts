@@ -17,15 +17,21 @@ export type User = (typeof USERS)[number];
 function permissionsOf(queues: readonly Queue[]): Record<User, PermissionEntry[]> {
   const names = queues.map(({ name }) => name);
   const replies = repliesOf(queues);
+  const addedTo = queues.filter(({ isAddedToByHandlers }) => isAddedToByHandlers).map(({ name }) => name);
   const topics = [...names, ORDERS, REMINDERS, SIGNUPS];
   const groups = [...names, REMINDERS, SIGNUPS, ...new Set(READERS.map(({ group }) => group))];
   return {
     web: [...allow(['Pub'], 'Topic', topics), ...allow(['Get'], 'Group', names), ...allow(['Sub'], 'Topic', replies)],
     webhook: allow(['Pub'], 'Topic', [...names, DESERTED]),
     worker: [
-      ...allow(['Sub'], 'Topic', topics),
+      ...allow(
+        ['Sub'],
+        'Topic',
+        topics.filter((name) => !addedTo.includes(name)),
+      ),
       ...allow(['Sub'], 'Group', groups),
       ...allow(['Pub'], 'Topic', replies),
+      ...allow(['Pub', 'Sub'], 'Topic', addedTo),
     ],
     operator: [...allow(['Pub', 'Sub'], 'Topic', [...names, REMINDERS]), ...allow(['Sub', 'Update'], 'Group', groups)],
   };

@@ -1,4 +1,4 @@
-import type { JobContext, PoppedMessage } from '../../src/index.ts';
+import type { JobContext, LedgerClient, PoppedMessage } from '../../src/index.ts';
 import type { Account, Job } from './account.ts';
 import type { QueueKind } from './queues.ts';
 import type { Setup } from './setup.ts';
@@ -6,6 +6,8 @@ import type { Stage } from './stage.ts';
 
 /** What a handler has beside its job. */
 export interface Tools {
+  /** That of the worker. */
+  readonly client: LedgerClient;
   readonly context: JobContext;
   readonly flags: Setup['flags'];
   sleep(ms: number): Promise<void>;

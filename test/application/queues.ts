@@ -22,6 +22,8 @@ interface QueueSettings {
   readonly hasLongJobs?: true;
   /** With `work`, it has Node workers, too. */
   readonly hasHttpWorkers?: true;
+  /** Its workers may add jobs to it. */
+  readonly isAddedToByHandlers?: true;
 }
 
 const KINDS = {
@@ -37,6 +39,9 @@ const KINDS = {
   newsletters: { priorities: 2, limit: () => NEWSLETTER_RATE },
   renders: { work: { ordered: 'key' } },
   reports: {},
+  scans: { work: { concurrency: 2 } },
+  uploads: { work: { concurrency: 2 }, limit: () => ({ perKey: { concurrency: TENANT_CONCURRENCY } }) },
+  documents: { work: { concurrency: 3 }, isAddedToByHandlers: true },
   // A worker with one handler is often busy when another broker group delivers, and then returns the job.
   texts: { work: { concurrency: 1 }, limit: () => ({ perKey: KEY_RATE }) },
   transcripts: { hasHttpWorkers: true },

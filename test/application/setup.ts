@@ -17,6 +17,6 @@ export interface Setup {
   readonly timeouts?: { readonly producer: Pick<ProducerOptions, 'deliveryTimeoutMs'> };
   /** A monotonic time that is the same in all processes. */
   nowMs(): number;
-  connect(user: User): LedgerClient;
+  connect(user: User, clientId?: string): LedgerClient;
   createDatabase(name: string): DatabaseSync;
 }

@@ -23,7 +23,7 @@ export class Worker {
   constructor(setup: Setup, name: string, features: readonly Feature[]) {
     this.setup = setup;
     this.name = name;
-    this.client = setup.connect('worker');
+    this.client = setup.connect('worker', name);
     this.journal = new JournalWriter(setup.journal, name, () => setup.nowMs());
     this.#features = features;
   }
@@ -73,7 +73,7 @@ export class Worker {
   ): Promise<PromiseSettledResult<unknown>[]> => {
     const begun = (jobs as readonly ReceivedJob[]).map((job) => ({
       job,
-      end: this.journal.begin({ ...deliveryOf(job), token: context.fencingToken }),
+      end: this.journal.begin({ ...deliveryOf(job, this.setup), token: context.fencingToken }),
     }));
     for (const job of jobs) spoil(job, this.journal.errorsOf(job.topic));
     await this.takeAMoment();
@@ -90,6 +90,7 @@ export class Worker {
   #toolsOf(context: JobContext, end: (outcome: Outcome) => void): Tools {
     const { clock, flags } = this.setup;
     return {
+      client: this.client,
       context,
       flags,
       sleep: (ms) => sleep(clock, ms),
@@ -104,8 +105,15 @@ export class Worker {
   }
 }
 
-function deliveryOf({ topic, tag = '', brokerName, schedule, data, attempts }: ReceivedJob): Delivery {
-  const id = schedule === undefined ? data.id : `${data.id}@${schedule.dueAtMs}`;
+/** A job that is run again has the body of its original. So a flag with this id tells the workers that it is meant. */
+export const rerunOf = (id: string): string => `${id} again`;
+
+function deliveryOf(
+  { topic, tag = '', brokerName, schedule, data, attempts }: ReceivedJob,
+  { flags }: Setup,
+): Delivery {
+  const own = flags.has(rerunOf(data.id)) ? rerunOf(data.id) : data.id;
+  const id = schedule === undefined ? own : `${own}@${schedule.dueAtMs}`;
   return { id, queue: topic, tag, brokerName, attempt: attempts + 1 };
 }
 

@@ -92,7 +92,7 @@ export class Production implements Disposable {
       flags: this.#flags,
       journal: { append: (entry) => this.#unread.push(entry), newEntries: () => this.#unread.splice(0) },
       nowMs: () => this.nowMs,
-      connect: (user) => new LedgerClient(this.clientOptions(io, user)),
+      connect: (user, clientId) => new LedgerClient({ ...this.clientOptions(io, user), ...(clientId && { clientId }) }),
       createDatabase() {
         const database = new DatabaseSync(':memory:');
         // The store of outcomes asks SQLite for the time, which must be the simulated one.

@@ -41,7 +41,7 @@ export class RealSetup implements Setup {
   }
 
   /** The client uses only the address of nginx, as if the brokers were in another network. */
-  connect(user: User): LedgerClient {
+  connect(user: User, clientId?: string): LedgerClient {
     const credentials = { user, password: readFileSync(this.path(`${user}.password`), 'utf8') };
     return new LedgerClient({
       endpoints: this.endpoint,
@@ -49,6 +49,7 @@ export class RealSetup implements Setup {
       tls: { ca: this.path('ca.crt') },
       credentials,
       logger: false,
+      ...(clientId && { clientId }),
     });
   }
 }

@@ -1,0 +1,26 @@
+import assert from 'node:assert/strict';
+import { mostAtOnce, runsOf } from '../account.ts';
+import type { Feature } from '../feature.ts';
+
+export const ownLimits: Feature = {
+  name: 'own-limit',
+  promise: 'a tenant with a limit or a pause of its own obeys it, and holds up no other tenant',
+  queues: ['hooks'],
+  async round(stage) {
+    const trial = { orderingKey: stage.unique() };
+    const unpaid = { orderingKey: stage.unique() };
+    await stage.operate((queue) => queue.fair({ ...trial, concurrency: 1 }));
+    await stage.operate((queue) => queue.pause(unpaid));
+
+    const paused = await stage.addMany(3, {}, unpaid);
+    const limited = await stage.addMany(6, {}, trial);
+    await stage.untilRun('finished', ...limited, ...(await stage.addMany(6, {})));
+    assert.equal(mostAtOnce(limited), 1);
+    assert.deepEqual(runsOf(paused), []);
+
+    await stage.operate((queue) => queue.fair(trial));
+    await stage.operate((queue) => queue.resume(unpaid));
+    await stage.untilRun('finished', ...paused);
+  },
+  handle: (_job, { sleep }) => sleep(400),
+};
