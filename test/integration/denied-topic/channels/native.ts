@@ -1,5 +1,6 @@
 /** The native protocol. All other channels use it, with the login of their client. */
 import { LedgerError } from '../../../../src/protocol/errors.ts';
+import { JOURNAL_EVENTS } from '../../../../src/protocol/operations/job-events.ts';
 import { LISTED_STATES } from '../../../../src/protocol/operations/job-lists.ts';
 import { isSend, OPERATIONS, Op, type OperationName, type RequestOp } from '../../../../src/protocol/operations.ts';
 import { Property } from '../../../../src/protocol/properties.ts';
@@ -112,6 +113,14 @@ const READS = {
 
   jobState: reads(job, (t) => ({ ...job(t), group: '' })),
   jobHistory: reads(job),
+  jobEvents: reads((t) => ({
+    ...both(t),
+    after: [],
+    origin: undefined,
+    types: JOURNAL_EVENTS,
+    limit: 1_000,
+    waitMs: 0,
+  })),
   jobNote: reads(...['result', 'progress'].map((kind) => (t: Target) => ({ ...job(t), kind }))),
   jobOutcomes: reads((t) => ({ ...both(t), ids: [t.id] })),
   jobList: reads(
@@ -280,6 +289,7 @@ export const native: Channel = {
       'transactionList',
       'jobState',
       'jobHistory',
+      'jobEvents',
       'jobNote',
       'jobOutcomes',
       'jobList',
