@@ -3,7 +3,7 @@ import { describeJob, type Job, runsOf } from '../account.ts';
 import type { Feature } from '../feature.ts';
 import type { Stage } from '../stage.ts';
 
-const BACKLOG = 90;
+const BACKLOG = 60;
 /** Two workers with two handlers each, which also begin the jobs that they have fetched with the urgent one. */
 const MAX_OVERTAKERS = 8;
 

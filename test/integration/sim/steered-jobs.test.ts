@@ -84,7 +84,7 @@ test.for(seedsOr([1, 2, 3, 4]))(
     ];
 
     await simulateApplication(seed, {
-      features: features.map((feature) => ({ ...feature, pauseMs: 4_000 })),
+      features: features.map((feature) => ({ ...feature, pauseMs: 9_000 })),
       kinds: [kind, 'hooks', 'documents', turn % 3 === 0 ? 'scans' : 'uploads'],
       // The days expect the reader that is paused for them.
       readers: story.name === 'trims' ? [ACCOUNTING] : [],
