@@ -7,6 +7,8 @@ import { launchChromium, takePicture } from './chromium.ts';
 
 const SILENT = [{ brokerName: 'b', code: 'NO_ROUTE', message: 'broker group b has no leader' }];
 const NO_ROWS = { rows: [], matching: 0, total: 0 };
+const TABLE_OVERHANG =
+  '(({ scrollWidth, clientWidth }) => scrollWidth - clientWidth)(document.querySelector(".scroll"))';
 
 let host: CannedHost;
 let browser: Browser;
@@ -114,6 +116,11 @@ test.each([
 ])('the time beside a trouble does not read as its own age: /%s', async (address, name) => {
   await open(address);
   await expectText('in trouble for', name);
+  expect(await page.evaluate(TABLE_OVERHANG)).toBe(0);
+
+  await page.setViewportSize({ width: 390, height: 720 });
+  await expectText('in trouble for', `${name}-narrow`);
+  await expect.poll(() => page.evaluate('document.documentElement.scrollWidth')).toBeLessThanOrEqual(390);
 });
 
 test('a user who may only send stays on the page of the topic', async () => {

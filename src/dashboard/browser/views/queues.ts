@@ -26,7 +26,7 @@ export function Health({ queue, isPartial }: { readonly queue: QueueRow; readonl
       h(Status, { severity: severityOf(trouble) }, h('strong', null, text)),
       ' ',
       // The time includes earlier troubles of other kinds, so it must not read as the age of this one.
-      h('bdi', { class: 'secondary' }, `in trouble for ${formatDuration(trouble.forMs)}`),
+      h('span', { class: 'secondary' }, 'in trouble for ', h('bdi', null, formatDuration(trouble.forMs))),
     );
   if (isPartial || !isJudged || heldBy === 'pause') return h('span', { class: 'secondary' }, text);
   const hasDeaths = queue.hasNewDeadLetters || queue.isQuietAfterDeaths || queue.crashes;
