@@ -3,6 +3,7 @@ import { BACKLOGS } from './kinds/backlogs.ts';
 import { LIMITS_OF_GROUPS } from './kinds/group-limits.ts';
 import { SETTINGS_OF_GROUPS } from './kinds/group-settings.ts';
 import { JOB_QUEUES } from './kinds/job-queues.ts';
+import { LIMITS_OF_KEYS } from './kinds/key-limits.ts';
 import { QUOTAS } from './kinds/quotas.ts';
 import { RETENTIONS } from './kinds/retentions.ts';
 import { SCHEDULES } from './kinds/schedules.ts';
@@ -21,6 +22,7 @@ export const KINDS: readonly Kind[] = [
   BACKLOGS,
   SETTINGS_OF_GROUPS,
   LIMITS_OF_GROUPS,
+  LIMITS_OF_KEYS,
   SCHEDULES,
   USERS,
 ];

@@ -14,6 +14,7 @@ export interface DedupFlags {
   readonly dedupUntilFinishedBy?: string;
   readonly replace?: boolean;
   readonly group?: string;
+  readonly runNow?: boolean;
 }
 
 export function withDedupFlags(command: Command): Command {
@@ -36,7 +37,10 @@ export function withDedupFlags(command: Command): Command {
       '--replace',
       'store the job, and remove the one that has its --dedup-key; a running one gets no further attempt',
     )
-    .option('--group <group>', "the workers whose job has the key (default: the topic's only group of workers)");
+    .option(
+      '--group <group>',
+      "the workers whose job has the key, or goes next (default: the topic's only group of workers)",
+    );
 }
 
 export function dedupKeyOf(text: string): string {
@@ -63,7 +67,8 @@ export function dedupFields(flags: DedupFlags): Pick<Message, 'dedupKey' | 'dedu
     );
 
   const jobFlag = (['replace', 'group'] as const).find((name) => flags[name] !== undefined);
-  if (jobFlag !== undefined && dedupKey === undefined) throw usageError(`--${jobFlag} needs --dedup-key`);
+  const needsKey = jobFlag === 'replace' || (jobFlag === 'group' && flags.runNow !== true);
+  if (needsKey && dedupKey === undefined) throw usageError(`--${jobFlag} needs --dedup-key`);
   if (jobFlag !== undefined && dedupUntilFinishedBy !== undefined)
     throw usageError(`give either --${jobFlag} or --dedup-until-finished-by, not both`);
 

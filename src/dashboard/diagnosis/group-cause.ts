@@ -8,7 +8,7 @@ import type { Sources } from '../sources.ts';
 import { controlsCause } from '../texts/control-texts.ts';
 import { troubleCause } from '../texts/health-texts.ts';
 import { blockedKeysCause } from './blocked-keys.ts';
-import { busyKeyCause } from './busiest-keys.ts';
+import { busyKeyCause, pausedKeysCause } from './busiest-keys.ts';
 import { blockingQueue, hotQueue, type KeyHold, known, likelyCause, type Symptoms } from './cause.ts';
 import { withCrashes } from './crash-cause.ts';
 import type { Cause } from './findings.ts';
@@ -113,7 +113,10 @@ function firstCause(
 /** A blocked or busy key explains a lag only while workers are there. */
 function keyCause({ symptoms, blockedKeys, busiestKeys }: GroupFacts): Cause | null {
   if (!symptoms.pop?.consumers.length) return null;
-  return known(blockedKeysCause(blockedKeys, symptoms.lag) ?? busyKeyCause(busiestKeys, symptoms));
+  const { lag } = symptoms;
+  return known(
+    pausedKeysCause(busiestKeys, lag) ?? blockedKeysCause(blockedKeys, lag) ?? busyKeyCause(busiestKeys, symptoms),
+  );
 }
 
 /** Why nothing is known about the group: it has never been used, or its broker group is silent. */
@@ -131,7 +134,7 @@ function absenceText({ symptoms, details, controls, failed }: GroupFacts): strin
 
 function keyHoldOf({ symptoms, controls, busiestKeys }: GroupFacts): KeyHold | null {
   const holds = new Set(busiestKeys.flatMap(({ keys }) => keys.map(({ heldBy }) => heldBy)));
-  if (holds.has('rate') || holds.has('concurrency') || holds.has('backOff')) return 'limits';
+  if (holds.has('rate') || holds.has('concurrency') || holds.has('backOff') || holds.has('pause')) return 'limits';
 
   const hasOrderedWorker = symptoms.pop?.consumers.some(({ isOrdered }) => isOrdered) === true;
   return controls?.settings.order !== undefined || hasOrderedWorker ? 'order' : null;

@@ -9,6 +9,7 @@ import type {
   GroupLimit,
   GroupLimitUse,
   GroupPause,
+  KeyControls,
   KeyLimit,
 } from '../../client/admin/group-controls-types.ts';
 import type { Remedy } from '../api/queues.ts';
@@ -54,6 +55,27 @@ function amountsText(limit: KeyLimit): string {
     .join(' and ');
 }
 
+function keyControlsText(key: KeyControls): string {
+  const { isPaused, messages, concurrency } = key;
+  const parts = [
+    isPaused && 'paused',
+    messages === 0 ? 'any rate' : rateText(key),
+    concurrency !== undefined && `${concurrency === 0 ? 'any number' : concurrency} at once`,
+  ];
+  return parts.filter(Boolean).join(', ');
+}
+
+function limitRows(limit: GroupLimitUse): [name: string, value: string][] {
+  const { topic, keys = [] } = limit;
+  return [
+    [`limit on ${topic}`, limitText(limit)],
+    ...keys.map((key): [string, string] => [
+      `key ${JSON.stringify(key.orderingKey)} on ${topic}`,
+      keyControlsText(key),
+    ]),
+  ];
+}
+
 /** One row for each control that is set. */
 export function controlRows({ settings, pause, limits }: GroupControls): [name: string, value: string][] {
   const { maxAttempts, retryDelaysMs, order } = settings;
@@ -62,7 +84,7 @@ export function controlRows({ settings, pause, limits }: GroupControls): [name: 
     ['max attempts', maxAttempts?.toString()],
     ['retry delays', retryDelaysMs && delaysText(retryDelaysMs)],
     ['order', order],
-    ...limits.map((limit): [string, string] => [`limit on ${limit.topic}`, limitText(limit)]),
+    ...limits.flatMap(limitRows),
   ];
   return rows.filter((row): row is [string, string] => row[1] !== undefined);
 }

@@ -19,6 +19,8 @@ type Definition = GroupLimit & { readonly group: string; readonly topic: string 
 interface ExistingLimit extends Existing<Definition> {
   /** Its fairness is from `group fair`, and outlasts a definition that does not name fairness. */
   readonly keepsFairness: boolean;
+  /** Single keys have their own limit or pause. */
+  readonly hasKeys: boolean;
 }
 
 const KNOWN = { rate: 'messages and perMs' };
@@ -45,17 +47,22 @@ export const LIMITS_OF_GROUPS: Kind<Definition, ExistingLimit> = {
   async list(target) {
     const { controls } = await listControls(target);
     const shares = controls.flatMap(({ group, limits }) =>
-      limits.map(({ inProgress: _, reached: __, keys: ___, ...limit }) => ({ group, ...limit })),
+      limits.map(({ inProgress: _, reached: __, keys, ...limit }) => ({
+        group,
+        ...limit,
+        hasKeys: keys !== undefined,
+      })),
     );
     const topics = [...new Set(shares.map(({ topic }) => topic))];
     const described = topics.length === 0 ? [] : await target.session.topics().describe(topics);
     // Each broker group that has the topic enforces a share.
     return [...Map.groupBy(shares, this.nameOf).values()].map((all) => {
-      const { keepsFairness = false, ...definition } = all[0] as (typeof all)[number];
+      const { keepsFairness = false, hasKeys, ...definition } = all[0] as (typeof all)[number];
       const places = described.filter(({ topic }) => topic === definition.topic).length;
-      const isUneven = all.length < places || new Set(all.map((each) => JSON.stringify(each))).size > 1;
+      const isUneven =
+        all.length < places || new Set(all.map(({ hasKeys: _, ...each }) => JSON.stringify(each))).size > 1;
       const isKept = keepsFairness && (definition.messages ?? definition.concurrency) === undefined;
-      return { definition, isUneven, isKept, keepsFairness };
+      return { definition, isUneven, isKept, keepsFairness, hasKeys };
     });
   },
   differences(wanted, { definition, keepsFairness }) {
@@ -63,7 +70,7 @@ export const LIMITS_OF_GROUPS: Kind<Definition, ExistingLimit> = {
     if (wanted.fair === undefined) return changedFields(wanted, keepsFairness ? amounts : definition);
     return changedFields(wanted, { ...definition, fair });
   },
-  async put({ group, topic, ...limit }, _existing, target) {
+  async put({ group, topic, ...limit }, existing, target) {
     const brokerNames = (await needTopic(topic, target))?.brokerNames ?? [];
     const { concurrency = brokerNames.length } = limit;
     if (concurrency < brokerNames.length)
@@ -71,7 +78,15 @@ export const LIMITS_OF_GROUPS: Kind<Definition, ExistingLimit> = {
         `each broker group of the topic needs a share, so concurrency must be at least ${brokerNames.length}, not ${concurrency}`,
       );
     await needNoMembers(group, brokerNames, target);
-    return async () => void needAll(await controlsOf(target).limit(group, topic, limit));
+    target.outlook.expectFairness(group, topic, limit.fair ?? existing?.keepsFairness === true);
+
+    return async () => {
+      const controls = controlsOf(target);
+      // While single keys have their own limits, only fair() may change the common one.
+      if (existing?.hasKeys === true && limit.fair === true)
+        needAll(await controls.fair(group, topic, { messages: 0, concurrency: 0, ...limit.perKey }));
+      needAll(await controls.limit(group, topic, limit));
+    };
   },
   remove({ definition: { group, topic } }, target) {
     return async () => void needAll(await controlsOf(target).removeLimit(group, topic));

@@ -36,15 +36,13 @@ export function JobButtons({ job, isSmall, ...list }: OneJob & { readonly isSmal
   return h(
     'div',
     { class: 'acts' },
-    answer.state === 'waiting' && job.dueMs === null
-      ? null
-      : h(ActionButton, {
-          ...button,
-          label: 'Run now…',
-          action: 'runJob',
-          command: `ledgermq message run ${job.msgId} ${flagsOf(list)}${answer.state === 'delayed' ? ' --all-groups' : ''}`,
-          dialog: (onClose) => h(RunDialog, { ...list, job, onClose }),
-        }),
+    h(ActionButton, {
+      ...button,
+      label: 'Run now…',
+      action: 'runJob',
+      command: `ledgermq message run ${job.msgId} ${flagsOf(list)}${answer.state === 'delayed' ? ' --all-groups' : ''}`,
+      dialog: (onClose) => h(RunDialog, { ...list, job, onClose }),
+    }),
     h(ActionButton, {
       ...button,
       label: 'Remove…',
@@ -100,6 +98,12 @@ const factsOf = ({ msgId, keys, bodyStart, reason }: OneJob['job']): ComponentCh
 
 export const RETRY_TEXT = 'The attempts that were made still count. A pause or limit of the queue still applies.';
 
+const RUN_TEXTS: Partial<Record<JobsPage['state'], string>> = {
+  delayed: 'The job enters its queue now. Other groups that read the topic get it early, too.',
+  waiting:
+    'The job goes next. Pauses and limits still apply, and with order by key the earlier jobs of its key go first.',
+};
+
 function RunDialog({ job, ...props }: OneJob & Pick<ListDialogProps, 'onClose'>): JSX.Element {
   const { group, answer, onClose } = props;
   const { isRunning, error, run } = useAction();
@@ -110,13 +114,7 @@ function RunDialog({ job, ...props }: OneJob & Pick<ListDialogProps, 'onClose'>)
   return h(
     Dialog,
     { title: 'Run a job now', onClose, buttons: mainButton('Run 1 job', isRunning, start) },
-    h(
-      'p',
-      null,
-      answer.state === 'delayed'
-        ? 'The job enters its queue now. Other groups that read the topic get it early, too.'
-        : RETRY_TEXT,
-    ),
+    h('p', null, RUN_TEXTS[answer.state] ?? RETRY_TEXT),
     factsOf(job),
     h(Failed, { error }),
   );

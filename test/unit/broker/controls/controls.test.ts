@@ -1,11 +1,14 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
+import { readU32 } from '../../../../src/base/bytes.ts';
 import { LimitShare } from '../../../../src/broker/controls/state/limit-share.ts';
+import { encodeCommand } from '../../../../src/broker/state/commands.ts';
 import type { GroupSettings, TopicLimit } from '../../../../src/protocol/operations/group-controls.ts';
 import type { PopResponse } from '../../../../src/protocol/operations/pops.ts';
 import { Op, type ResponseBody } from '../../../../src/protocol/operations.ts';
 import { Property } from '../../../../src/protocol/properties.ts';
 import { tagHash } from '../../../../src/protocol/tag-hash.ts';
+import { EntryType } from '../../../../src/replica/types.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import { INVISIBLE_MS, offsetsOf, PopBroker } from '../../../tools/support/pop-broker.ts';
 import { deletedTopic } from '../../../tools/support/topic-requests.ts';
@@ -349,6 +352,18 @@ describe('settings', () => {
   });
 });
 
+test('an urgent job is still the next one after a restore from a snapshot', async () => {
+  const broker = filled();
+  const topicId = broker.machine.topics.named('T')?.id ?? 0;
+  const body = encodeCommand({ type: 'popHasten', ...GROUP, topicId, queueId: 0, offset: 7 });
+  broker.replica.propose(EntryType.command, 0, 0, readU32(body, 0), body);
+  broker.replica.settle();
+
+  broker.failOver();
+  expect(await broker.pop(broker.worker)).toMatchObject({ baseOffset: 7, count: 1, attempts: 0 });
+  expect(await broker.pop(broker.worker, { maxMessages: 7 })).toMatchObject({ baseOffset: 0, count: 7 });
+});
+
 describe('the table', () => {
   test('is restored from a snapshot, loses the limits of a deleted topic, and all of a deleted group', () => {
     const broker = filled();
@@ -364,6 +379,21 @@ describe('the table', () => {
     expect(broker.limit({ messages: 1 })).toBe('TOPIC_NOT_FOUND');
     expect(broker.ask(broker.operator, Op.groupDelete, { ...GROUP, deadLetters: false })).toEqual({ deadLetters: 0 });
     expect(broker.listed()).toBeUndefined();
+  });
+
+  test('keeps the limits and pauses of single keys in a snapshot', () => {
+    const broker = filled();
+    const place = { ...GROUP, topic: 'T' };
+    const ofKeys = [
+      { orderingKey: 'gold', concurrency: 0, messages: 5, perMs: 2_000, isPaused: false },
+      { orderingKey: 'unpaid', isPaused: true },
+    ];
+    broker.ask(broker.operator, Op.groupFair, { ...place, parts: 1, isFair: true, perKey: {} });
+    for (const { orderingKey, isPaused, ...limit } of ofKeys.toReversed())
+      broker.ask(broker.operator, Op.groupKeyLimit, { ...place, orderingKey, limit, isPaused });
+
+    broker.failOver();
+    expect(broker.listed()?.limits[0]?.perKey?.ofKeys).toEqual(ofKeys);
   });
 
   test('is listed in parts, and has a limit', async () => {
