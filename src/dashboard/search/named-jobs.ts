@@ -24,8 +24,17 @@ interface NamedJobs {
   hasUnsearchedLetters: boolean;
 }
 
-/** @param topic null: all that the user may read */
+/**
+ * A deduplication key may begin or end with a space, but more often the space has come with pasted text.
+ * @param topic null: all that the user may read
+ */
 export async function jobsNamed(sources: Sources, topic: string | null, text: string): Promise<NamedJobs> {
+  const exact = await jobsNamedExactly(sources, topic, text);
+  const isDecided = exact.messages.length > 0 || exact.failure !== null || [text, ''].includes(text.trim());
+  return isDecided ? exact : jobsNamedExactly(sources, topic, text.trim());
+}
+
+async function jobsNamedExactly(sources: Sources, topic: string | null, text: string): Promise<NamedJobs> {
   const { cluster } = sources;
   const named: NamedJobs = { messages: [], failure: null, hasUnsearchedLetters: false };
   const add = async (id: string, inTopic: string | null): Promise<void> => {

@@ -43,6 +43,7 @@ test('a key finds a dead letter beside its namesake, a finished job, and a retri
     const { reports, dead, find, open } = await sceneOf(cluster);
     for (const topic of ['', 'reports']) {
       expect(bodiesOf(await find({ topic, key: 'order-9000' }))).toEqual(['dead', 'namesake']);
+      expect(bodiesOf(await find({ topic, key: ' order-9000 ' }))).toEqual(['dead', 'namesake']);
       expect(await find({ topic, key: 'order-1' })).toMatchObject([{ jobs: [{ state: 'finished' }] }]);
     }
 
