@@ -7,6 +7,15 @@ interface Failure {
   readonly reason: unknown;
 }
 
+/** The names under which a failed letter holds back others: its id and its ordering key. */
+export const namesOf = (letter: DeadLetter): string[] => [letter.msgId, ...keyOf(letter)];
+
+/** The names of the letters that this one must not overtake: its ordering key and the ids of its parts. */
+export const namesAhead = (letter: DeadLetter, group: string): string[] => [
+  ...keyOf(letter),
+  ...partsOf(letter.message, group).map(({ msgId }) => msgId),
+];
+
 /** The error of a letter that was not sent. It has the code of the letter that it must follow. */
 export class HeldBack extends LedgerError {
   /** The error of the first letter, which was not held back itself. */
@@ -24,7 +33,7 @@ export class HeldBack extends LedgerError {
  */
 export class FailedLetters {
   readonly #group: string;
-  /** By msgId, and by keyOf(). */
+  /** By namesOf(). */
   readonly #failures = new Map<string, Failure>();
 
   constructor(group: string) {
@@ -39,7 +48,7 @@ export class FailedLetters {
   holdBack(letter: DeadLetter): PromiseRejectedResult | undefined {
     if (this.#failures.size === 0) return undefined;
 
-    const names = [...keyOf(letter), ...partsOf(letter.message, this.#group).map(({ msgId }) => msgId)];
+    const names = namesAhead(letter, this.#group);
     const failure = names.map((name) => this.#failures.get(name)).find((found) => found !== undefined);
     if (failure === undefined) return undefined;
 
@@ -51,6 +60,6 @@ export class FailedLetters {
   }
 
   #block(letter: DeadLetter, failure: Failure): void {
-    for (const name of [letter.msgId, ...keyOf(letter)]) this.#failures.getOrInsert(name, failure);
+    for (const name of namesOf(letter)) this.#failures.getOrInsert(name, failure);
   }
 }

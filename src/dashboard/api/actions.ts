@@ -176,6 +176,10 @@ export interface RefusedDeadLetter extends DeadLetterAddress {
 export interface ReplayResult {
   readonly replayed: readonly (DeadLetterAddress & { readonly to: MessagePlace })[];
   readonly refused: readonly RefusedDeadLetter[];
+  /** For the next request of the same replay, whose letters must not overtake the ones that were refused so far. */
+  readonly held?: readonly string[];
+  /** A broker group did not answer, or a letter could not be read. Send no further letters. */
+  readonly isInterrupted?: true;
 }
 
 export interface DeletePreview {
@@ -227,7 +231,7 @@ export interface Actions {
       readonly filter?: DeadLetterFilter;
       /** As in `changes` of the replay: the topic to which the dead letters go instead of their own. */
       readonly topic?: string;
-      /** As in the replay. A retry refuses a letter whose ordering key has moved to another broker group. */
+      /** As in the replay. A retry refuses a letter whose ordering key has moved, or whose key names a newer job. */
       readonly retry?: boolean;
     },
     ReplayPreview
@@ -240,6 +244,8 @@ export interface Actions {
       readonly group: string;
       readonly letters: readonly DeadLetterChoice[];
       readonly changes?: DeadLetterEdits;
+      /** From the answer to the previous request of the same replay. */
+      readonly held?: readonly string[];
       /** The other groups of the topics skip the messages. Default: true, unless `changes` name another topic. */
       readonly ownGroupOnly?: boolean;
       /**

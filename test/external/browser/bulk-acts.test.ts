@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import type { Page } from 'playwright-core';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { LedgerClient, NonRetryableError } from '../../../src/index.ts';
+import { Perm } from '../../../src/protocol/perm.ts';
 import { OneBroker } from '../../unit/server/one-broker.ts';
 import { launchChromium, takePictures } from './chromium.ts';
 
@@ -160,6 +161,39 @@ test('dead letters are exported and removed by topic, error and selection', PATI
   await press('Remove 1…');
   await press('Remove 1 dead letter');
   await expectRows('job-2', 'job-5');
+});
+
+test('an address with a filter that dead letters do not have offers no action on all of them', PATIENT, async () => {
+  await run('faxes', 'faxes', 'pod', true, [['job-1', 'a', 'busy']]);
+  for (const address of ['dead-letters/faxes?filter=503', 'jobs/faxes?state=deadLetter&filter=503']) {
+    await page.goto(`${origin}/#/${address}`);
+    const warning = page.getByRole('alert').filter({ hasText: 'The filter “503” does not apply to dead letters' });
+    await warning.waitFor();
+    expect(await page.getByRole('button', { name: /^(Remove|Replay|Export) all/ }).count()).toBe(0);
+    await takePictures(page, `letters-unknown-filter-${address.slice(0, 4)}`, false);
+    await warning.getByRole('button').click();
+    await page.getByRole('button', { name: 'Remove all…' }).waitFor();
+  }
+});
+
+test('a replay goes on behind refused letters, and tells how far it came before an error', PATIENT, async () => {
+  const jobs = (count: number) => Array.from({ length: count }, (): [string, string, string] => ['k', 'a', 'gone']);
+  await run('post', 'closed', 'pod', true, jobs(1_000));
+  await run('post', 'open', 'pod', true, jobs(2));
+  await client.admin().updateTopic('closed', { perm: Perm.read });
+  await page.goto(`${origin}/#/dead-letters/post`);
+  await press('Replay all…');
+  await page.getByLabel('Type 1002 to replay so many').fill('1002');
+
+  let requests = 0;
+  await page.route('**/ui/api/act', (route) => (++requests === 2 ? route.abort() : route.continue()));
+  await press('Replay 1,002 dead letters');
+  await page.getByRole('dialog').getByRole('alert').waitFor();
+  await page.getByText('Of 1,002 dead letters, 0 are replayed and 501 refused.').waitFor();
+  await takePictures(page, 'dialog-replay-interrupted', false);
+  await press('Replay 501 dead letters');
+  await page.getByText('2 dead letters replayed. 1,000 refused: NO_PERMISSION').waitFor();
+  await page.unrouteAll();
 });
 
 test('a replayed dead letter is listed on request, and can be removed', PATIENT, async () => {

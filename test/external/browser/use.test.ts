@@ -552,17 +552,27 @@ describe('actions', () => {
     expect(host.queries.at(-1)?.query).toEqual({ group: 'billing', error: 'price', notReplayed: 'true' });
   });
 
-  test('a replay stops after a thousand in which a letter has failed', async () => {
+  test.each([
+    [
+      'stops if a broker group does not answer',
+      { isInterrupted: true },
+      'stopped before the 2,000 newest. 1 refused',
+      1,
+    ],
+    ['passes the refused keys to its next piece', {}, '3 refused', 3],
+  ] as const)('a replay %s', async (_, end, notice, pieces) => {
     const letters = Array.from({ length: 3_000 }, (_, offset) => ({ brokerName: 'a', offset, replays: 0 }));
     const refused = [{ brokerName: 'a', offset: 7, code: 'DISK_FULL', message: 'the disks are full' }];
+    const held = ['hash'];
     host.actionAnswers.previewReplay = { ...ACTION_ANSWERS.previewReplay, count: letters.length, letters };
-    host.actionAnswers.replay = { ...ACTION_ANSWERS.replay, refused };
+    host.actionAnswers.replay = { ...ACTION_ANSWERS.replay, refused, held, ...end };
     await open('dead-letters/billing');
     await page.getByRole('button', { name: 'Replay all…' }).click();
     await page.getByLabel('Type 3000 to replay so many').fill('3000');
     await page.getByRole('button', { name: 'Replay 3,000 dead letters' }).click();
-    await page.getByText('The replay has stopped before the 2,000 newest. 1 refused: DISK_FULL').waitFor();
-    expect(host.actions.slice(1)).toMatchObject([{ act: 'replay', letters: letters.slice(0, 1_000) }]);
+    await page.getByText(`${notice}: DISK_FULL`).waitFor();
+    const sent = [{ letters: letters.slice(0, 1_000) }, { held }, { held }];
+    expect(host.actions.slice(1)).toMatchObject(sent.slice(0, pieces));
   });
 
   test('a list of dead letters searches on until it has a row', async () => {

@@ -2,8 +2,10 @@
 import { runInNewContext } from 'node:vm';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { ClientCore } from '../../../src/client/client-core.ts';
+import { openCore } from '../../../src/client/open-core.ts';
 import { replay } from '../../../src/dashboard/actions/dead-letters.ts';
-import type { Sources } from '../../../src/dashboard/sources.ts';
+import { clusterOf } from '../../../src/dashboard/cluster.ts';
+import { type Sources, sourcesOf } from '../../../src/dashboard/sources.ts';
 import { type DeadLetter, type LedgerClient, LedgerError, NonRetryableError } from '../../../src/index.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { Perm } from '../../../src/protocol/perm.ts';
@@ -123,6 +125,21 @@ test('a letter that fails holds back its key in the later pages of the dashboard
 
     failRequests(Op.moveKeyQueue, 1, new LedgerError('INTERNAL'));
     expect(codesOf(await sendAll(app, true))).toEqual(['INTERNAL', 'INTERNAL', null]);
+  }));
+
+test('the dashboard names each letter of a page that has failed as a whole, and sends no further piece', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const { app, add } = await dying(cluster, 'x');
+    await add('x', 'small', { dedupKey: 'order-7', dedupUntil: 'finished' });
+    await add('x', new Uint8Array(4 * 1024 * 1024));
+    const letters = await Array.fromAsync(app.admin().deadLetters('mails'));
+    const sources = sourcesOf(clusterOf(openCore(cluster.options, 'dashboard'), []));
+
+    failRequests(Op.dedupKeyNewest, Infinity, new LedgerError('NOT_LEADER'));
+    expect(await replay(sources, { group: 'mails', letters, retry: true })).toMatchObject({
+      refused: letters.map(({ offset }) => ({ offset, code: 'NOT_LEADER' })),
+      isInterrupted: true,
+    });
   }));
 
 test('a job whose part is in a silent broker group does not make the dashboard skip its own', () =>

@@ -7,9 +7,6 @@ import { MAX_ROWS, PIECE } from './bulk.ts';
 
 export type Plan = Actions['previewReplay']['answer'];
 
-/** Such a letter is not dead any more, or a newer job does its work. So later letters need not wait for it. */
-const SETTLED: ReadonlySet<string> = new Set(['CHANGED', 'MESSAGE_NOT_FOUND', 'KEY_TAKEN']);
-
 interface Counting {
   /** null until the last step has answered. */
   readonly plan: Plan | null;
@@ -49,6 +46,7 @@ function joined(before: Plan, step: Plan): Plan {
 export interface Progress {
   readonly replayed: number;
   readonly refused: readonly RefusedDeadLetter[];
+  readonly held: readonly string[];
   /** The letters that are still to be sent. */
   readonly rest: readonly DeadLetterChoice[];
 }
@@ -61,7 +59,7 @@ interface Sending {
   readonly start: () => void;
 }
 
-/** It stops when the dialog is closed, and after a refused letter that the next piece could overtake. */
+/** It stops when the dialog is closed, or the server cannot tell which letters the next piece would overtake. */
 export function usePieces(request: Actions['replay']['request'], onEnd: (end: Progress) => void): Sending {
   const { error, run } = useAction();
   const [progress, setProgress] = useState<Progress | null>(null);
@@ -77,16 +75,22 @@ export function usePieces(request: Actions['replay']['request'], onEnd: (end: Pr
     // The pieces are equal in size, because a single letter is retried even if its key names a newer job.
     const size = Math.ceil(before.rest.length / Math.ceil(before.rest.length / PIECE));
     setProgress(before);
-    run('replay', { ...request, letters: before.rest.slice(0, size) }, ({ replayed, refused }) => {
+    const piece = { letters: before.rest.slice(0, size), ...(before.held.length > 0 && { held: before.held }) };
+    run('replay', { ...request, ...piece }, ({ replayed, refused, held = [], isInterrupted = false }) => {
       const after = {
         replayed: before.replayed + replayed.length,
         refused: [...before.refused, ...refused],
+        held,
         rest: before.rest.slice(size),
       };
-      const goesOn = after.rest.length > 0 && isOpen.current && refused.every(({ code }) => SETTLED.has(code));
+      const goesOn = after.rest.length > 0 && isOpen.current && !isInterrupted;
       if (goesOn) send(after);
       else onEnd(after);
     });
   };
-  return { progress, error, start: () => send(progress ?? { replayed: 0, refused: [], rest: request.letters }) };
+  return {
+    progress,
+    error,
+    start: () => send(progress ?? { replayed: 0, refused: [], held: [], rest: request.letters }),
+  };
 }

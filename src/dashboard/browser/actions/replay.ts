@@ -87,6 +87,7 @@ export function ReplayDialog({
   const isRunning = isStarted && error === null;
   const isSure =
     plan !== null && plan.count > 0 && (plan.count <= MANY || typed.replaceAll(/\D/g, '') === String(plan.count));
+  const status = plan && progress && progressText(plan, progress, isRunning);
   const closeLabel = isRunning ? 'Close' : 'Cancel';
   const pendingText = chosen?.length === 0 ? 'These were replayed before.' : 'Counting …';
   const pending = failure === null ? h('p', { class: 'secondary' }, pendingText) : null;
@@ -100,7 +101,7 @@ export function ReplayDialog({
       buttons: h(
         'button',
         { type: 'button', class: 'danger', disabled: !isSure || isRunning, onClick: start },
-        plan === null ? 'Replay' : `Replay ${counted(plan.count, 'dead letter')}`,
+        plan === null ? 'Replay' : `Replay ${counted(progress?.rest.length ?? plan.count, 'dead letter')}`,
       ),
     },
     selectionFacts(letters),
@@ -128,7 +129,7 @@ export function ReplayDialog({
           }),
         )
       : null,
-    isRunning && plan !== null ? h('p', { class: 'secondary', role: 'status' }, progressText(plan, progress)) : null,
+    status !== null && h('p', { class: 'secondary', role: 'status' }, status),
     h(Failed, { error: failure ?? error }),
   );
 }
@@ -193,9 +194,11 @@ function groupNames(
   return [names, mayHaveMoreGroups ? ', and perhaps further groups' : ''];
 }
 
-function progressText({ count }: Plan, { rest }: Progress): string {
-  if (count <= PIECE) return 'Replaying … This goes on if you close the dialog.';
-  return `${formatCount(count - rest.length)} of ${formatCount(count)} done. The replay stops if you close the dialog.`;
+function progressText({ count }: Plan, { replayed, refused }: Progress, isRunning: boolean): string | null {
+  if (count <= PIECE) return isRunning ? 'Replaying … This goes on if you close the dialog.' : null;
+
+  const done = `Of ${counted(count, 'dead letter')}, ${formatCount(replayed)} are replayed and ${formatCount(refused.length)} refused.`;
+  return `${done} ${isRunning ? 'The replay stops if you close the dialog.' : 'The failed request may have sent more.'}`;
 }
 
 function noticeOf({ replayed, refused, rest }: Progress): Notice {

@@ -172,10 +172,12 @@ export function DeadLetterList(props: ListProps): JSX.Element {
         ? 'Replayed ones are left out.'
         : 'Everything was processed, or is still being retried.',
   };
+  const ignored = place.query['filter']?.trim() ?? '';
   useSearchSteps(answer);
   return h(
     'div',
     { class: 'letters' },
+    ignored !== '' && h(IgnoredFilter, { text: ignored }),
     (total > 0 || isNarrowed(place)) &&
       h(
         'div',
@@ -183,7 +185,7 @@ export function DeadLetterList(props: ListProps): JSX.Element {
         props.topic === undefined && h(Filter, { place, name: 'topic', label: 'Topic' }),
         narrowingFields(place, 'deadLetter'),
         h(ReplayedSwitch, { isOn: !filter.notReplayed }),
-        h(Acts, { ...props, letters: [...ticked.values()], onDone: clear }),
+        ignored === '' && h(Acts, { ...props, letters: [...ticked.values()], onDone: clear }),
       ),
     rows.length === 0
       ? h(EmptyPage, { answer, place, noun: 'dead letter', none })
@@ -197,6 +199,23 @@ export function DeadLetterList(props: ListProps): JSX.Element {
     rows.length === 0 && next === null && place.query['cursor'] === undefined && ticked.size === 0
       ? null
       : h(Footer, { answer, place, selectedCount: ticked.size, onClear: clear }),
+  );
+}
+
+/**
+ * Other lists take the setting `filter` from the address, and bookmarks of dead letters may have it. A user who takes
+ * the list for narrowed must not get a button that removes all of it.
+ */
+function IgnoredFilter({ text }: { readonly text: string }): JSX.Element {
+  return h(
+    'div',
+    { class: 'pad' },
+    h(
+      'div',
+      { class: 'strip', role: 'alert' },
+      h('span', null, 'The filter “', h(Name, { text }), '” does not apply to dead letters. Use the fields below.'),
+      h('button', { type: 'button', onClick: () => changeQuery({ filter: null }) }, 'Clear it to act on the list'),
+    ),
   );
 }
 

@@ -2,11 +2,13 @@
 
 import { expect, test } from 'vitest';
 import { type LedgerClient, NonRetryableError, type ReceivedMessage } from '../../../../src/index.ts';
+import { Perm } from '../../../../src/protocol/perm.ts';
 import { type Cluster, simulate } from '../cluster.ts';
 import { GROUP, Operator, TOPIC } from './operator.ts';
 import { LATE_RETRIES } from './scene.ts';
 
 const BETWEEN = 1_000;
+const ALL_LETTERS = { state: 'deadLetter', filter: {} } as const;
 
 async function createQueue(app: LedgerClient): Promise<void> {
   await app.admin().createTopic(TOPIC, { queues: 1 });
@@ -56,9 +58,52 @@ test('a replay does not announce the dead letters whose ordering keys have moved
     expect(stayed).toBeLessThan(keys.length);
 
     const count = 2 * stayed + BETWEEN;
-    const dialog = await new Operator(cluster.options, () => {}).replay({ state: 'deadLetter', filter: {} }, null);
+    const dialog = await new Operator(cluster.options, () => {}).replay(ALL_LETTERS, null);
     expect(dialog?.count).toBe(count);
     expect(await dialog?.press()).toMatchObject({ count, isComplete: true });
+  }));
+
+test('a replay of all neither counts nor runs a dead letter whose key names a newer job', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const app = cluster.client();
+    await createQueue(app);
+    const queue = app.jobs(TOPIC, { group: GROUP });
+    for (const body of ['old address', 'new address']) {
+      await queue.add(body, { dedupKey: 'customer-7', dedupUntil: 'finished' });
+      await work(cluster, 1, die);
+      await cluster.sleep(1_000);
+    }
+
+    const operator = new Operator(cluster.options, () => {});
+    const dialog = await operator.replay(ALL_LETTERS, null);
+    expect(dialog?.count).toBe(1);
+    expect(await dialog?.press()).toMatchObject({ count: 1, isComplete: true });
+    await work(cluster, 1, () => {});
+    expect(await operator.replay(ALL_LETTERS, null)).toMatchObject({ count: 0 });
+
+    const { rows } = await operator.list(ALL_LETTERS);
+    expect(await (await operator.replay(ALL_LETTERS, rows))?.press()).toMatchObject({ count: 1 });
+  }));
+
+test('a thousand refused dead letters hold back only the later letters of their keys', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const app = cluster.client();
+    const producer = app.producer();
+    const send = (body: string, orderingKey: string) => producer.send({ topic: TOPIC, body, orderingKey });
+    await createQueue(app);
+    await Promise.all(Array.from({ length: BETWEEN }, (_, at) => send('refused', `customer-${at}`)));
+    await work(cluster, BETWEEN, die);
+    await send('held back', 'customer-0');
+    await send('free', 'another customer');
+    await work(cluster, 2, die);
+
+    const operator = new Operator(cluster.options, () => {});
+    const dialog = await operator.replay(ALL_LETTERS, null);
+    await app.admin().updateTopic(TOPIC, { perm: Perm.read });
+    operator.betweenPieces = () => app.admin().updateTopic(TOPIC, { perm: Perm.read | Perm.write });
+    expect(await dialog?.press()).toMatchObject({ count: 1, isComplete: false });
+    const { rows } = await operator.list({ state: 'waiting', filter: {} });
+    expect(rows.map(({ body }) => body)).toEqual(['free']);
   }));
 
 test('a move past a retry skips no finished job, and repeats those after its new place', () =>

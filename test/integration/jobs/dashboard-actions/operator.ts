@@ -94,6 +94,8 @@ export class Operator {
   readonly #sources: Sources;
   readonly #note: (what: string, value: unknown) => void;
   #dialogs = 0;
+  /** Runs after each piece of a replay. */
+  betweenPieces: () => Promise<unknown> = async () => {};
 
   constructor(options: Cluster['options'], note: (what: string, value: unknown) => void) {
     this.#sources = sourcesOf(clusterOf(openCore(options, 'dashboard'), []));
@@ -163,14 +165,22 @@ export class Operator {
     const refusals = steps.flatMap(({ refused }) => refused);
     const excludes = ({ letter }: Row): boolean =>
       refusals.some(({ brokerName, offset }) => brokerName === letter?.brokerName && offset === letter.offset);
-    const dialog = await this.#bulk(
-      async () => steps.flatMap(({ letters }) => letters),
-      async (letters, post) => {
-        const { replayed, refused } = await post('replay', { group: GROUP, letters, ownGroupOnly: true, retry: true });
-        return { count: replayed.length, isComplete: refused.length === 0, isExact: true };
-      },
-    );
-    return dialog && { ...dialog, excludes };
+    const letters = steps.flatMap((step) => step.letters);
+    return { count: letters.length, excludes, ...this.#dialog((post) => this.#replayInPieces(letters, post)) };
+  }
+
+  async #replayInPieces(letters: readonly DeadLetterChoice[], post: Post): Promise<Report> {
+    const held: string[] = [];
+    let count = 0;
+    for (let at = 0; at < letters.length; at += PIECE) {
+      const piece = { letters: letters.slice(at, at + PIECE), ...(held.length > 0 && { held }) };
+      const result = await post('replay', { group: GROUP, ownGroupOnly: true, retry: true, ...piece });
+      count += result.replayed.length;
+      held.push(...(result.held ?? []));
+      if (result.isInterrupted === true) break;
+      await this.betweenPieces();
+    }
+    return { count, isComplete: count === letters.length, isExact: true };
   }
 
   onJob(act: 'runJob' | 'removeJob', { msgId }: Row): CountedDialog {
