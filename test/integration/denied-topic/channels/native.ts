@@ -113,14 +113,7 @@ const READS = {
 
   jobState: reads(job, (t) => ({ ...job(t), group: '' })),
   jobHistory: reads(job),
-  jobEvents: reads((t) => ({
-    ...both(t),
-    after: [],
-    origin: undefined,
-    types: JOURNAL_EVENTS,
-    limit: 1_000,
-    waitMs: 0,
-  })),
+  jobEvents: reads((t) => ({ ...both(t), after: undefined, latest: 1_000, limit: 1_000, types: JOURNAL_EVENTS })),
   jobNote: reads(...['result', 'progress'].map((kind) => (t: Target) => ({ ...job(t), kind }))),
   jobOutcomes: reads((t) => ({ ...both(t), ids: [t.id] })),
   jobList: reads(
