@@ -113,7 +113,7 @@ test('a finished job has its errors, its progress and its result', PATIENT, asyn
   await look('finished');
   await page.getByRole('link', { name: 'march' }).click();
   await page.getByRole('heading', { name: 'reports / Job' }).waitFor();
-  expect(await page.innerText('main')).toMatch(/finished.*"pages": 12.*"percent": 100.*timeout 2.*timeout 1/s);
+  expect(await page.innerText('main')).toMatch(/finished.*"pages": 12.*"percent": 100.*timeout 1.*timeout 2/s);
   await look('job');
 });
 
