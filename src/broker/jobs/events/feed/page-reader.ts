@@ -20,6 +20,9 @@ type Read = Pick<ResponseBody<'jobEvents'>, 'events' | 'next' | 'isBehind'>;
 /** Lies behind the events of all applied entries, and before those of all later ones. */
 export const endOfLog = ({ logTimeMs, endPosition }: BrokerStateMachine): ListPlace => [logTimeMs, endPosition];
 
+const bytesOf = (rows: readonly EventRow[]): number =>
+  rows.reduce((sum, row) => sum + sizeOf(row) + (row.tag?.length ?? 0), 0);
+
 /** Reads one page of a job queue's events, up to the end that the log had when the object was made. */
 export class PageReader {
   readonly #parts: EventParts;
@@ -67,8 +70,9 @@ export class PageReader {
     for await (const { facts, upTo } of this.#walks.forwards(after[0] ?? 0)) {
       const readUpTo = next;
       for (const fact of facts) {
+        if (!this.#isWanted(fact)) continue;
         const place = placeOfFact(fact);
-        if (!this.#isWanted(fact) || comparePlaces(place, readUpTo) <= 0) continue;
+        if (comparePlaces(place, readUpTo) <= 0) continue;
 
         // One entry can have two events with one place, and a cursor cannot lie between them.
         const isFull = events.length >= this.#request.limit || bytes > MAX_TEXT_BYTES || this.#isLate;
@@ -79,7 +83,7 @@ export class PageReader {
         if (rows === null) throw this.#nameless(fact);
 
         events.push(...rows);
-        for (const row of rows) bytes += sizeOf(row) + (row.tag?.length ?? 0);
+        bytes += bytesOf(rows);
         next = place;
         if (scheduler.shouldYield()) await scheduler.pause('request');
       }
@@ -108,7 +112,13 @@ export class PageReader {
     }
 
     const events: EventRow[] = [];
-    for (const fact of newest) events.push(...((await this.#rowsOf(fact)) ?? []));
+    let bytes = 0;
+    for (const fact of newest.reverse()) {
+      const rows = (await this.#rowsOf(fact)) ?? [];
+      events.unshift(...rows);
+      bytes += bytesOf(rows);
+      if (events.length >= count || bytes > MAX_TEXT_BYTES) break;
+    }
     return events.slice(-count);
   }
 
