@@ -1,7 +1,14 @@
 import { ACTION_SHAPES } from '../actions/action-shapes.ts';
 import { cancelDelayed, transferLeadership } from '../actions/cluster.ts';
 import { previewReplay, replay } from '../actions/dead-letters.ts';
-import { limitGroup, pauseGroup, resumeGroup, setFairness, setGroupSettings } from '../actions/group-controls.ts';
+import {
+  limitGroup,
+  pauseGroup,
+  resumeGroup,
+  setFairness,
+  setGroupSettings,
+  setKeyControls,
+} from '../actions/group-controls.ts';
 import {
   endJob,
   endJobs,
@@ -90,6 +97,7 @@ const ACTIONS: {
   resumeGroup,
   limitGroup,
   setFairness,
+  setKeyControls,
   changeSchedule,
   cancelDelayed,
   transferLeadership,

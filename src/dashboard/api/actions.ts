@@ -1,6 +1,6 @@
 /** The actions of the dashboard: what the page posts, and what it gets back. pages.ts describes the requests. */
 
-import type { Fairness, GroupLimit, PauseOptions } from '../../client/admin/group-controls-types.ts';
+import type { Fairness, GroupLimit, KeyControls, PauseOptions } from '../../client/admin/group-controls-types.ts';
 import type { GroupSettings } from '../../protocol/operations/group-controls.ts';
 import type { ListedPlace, RemovableState } from '../../protocol/operations/job-lists.ts';
 
@@ -327,6 +327,10 @@ export interface Actions {
     readonly answer: Done;
   };
   /** `fairness` as in fair() of a job queue. */
+  readonly setKeyControls: {
+    readonly request: { readonly group: string; readonly topic: string } & KeyControls;
+    readonly answer: Done;
+  };
   readonly setFairness: {
     readonly request: JobQueue & { readonly fairness: Fairness | boolean };
     readonly answer: Done;

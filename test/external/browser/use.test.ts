@@ -734,6 +734,27 @@ test('fairness is set apart from the limit, and an emptied field removes that li
     .toEqual([{ act: 'setFairness', group: 'billing', topic: 'orders', fairness: { messages: 0, concurrency: 5 } }]);
 });
 
+test('the dialog for one key shows what that key has, and resumes it', async () => {
+  const orderingKey = '<b>müller</b>';
+  const keys = [{ orderingKey, concurrency: 0, messages: 5, perMs: 60_000, isPaused: true }];
+  const limits = [{ topic: 'orders', fair: true, keys, inProgress: 2, reached: null }];
+  host.answers.group = {
+    ...ANSWERS.group,
+    controls: { group: 'billing', settings: {}, pause: null, limits, isUneven: false },
+  };
+  await open('groups/billing');
+  await page.getByText('paused, 5/m, any number at once').waitFor();
+  await takePicture(page, 'group-one-key', true);
+  await page.getByRole('button', { name: 'One key…' }).click();
+  await page.getByRole('dialog').getByLabel('Ordering key').fill(orderingKey);
+  await page.getByRole('dialog').getByLabel('Paused').uncheck();
+  await takePicture(page, 'dialog-one-key', false);
+  await page.getByRole('button', { name: 'Save key' }).click();
+  await expect
+    .poll(() => host.actions)
+    .toEqual([{ act: 'setKeyControls', group: 'billing', topic: 'orders', ...keys[0], isPaused: false }]);
+});
+
 test('a change of the limit keeps the limits of the keys', async () => {
   const limit = { fair: true, perKey: { messages: 100, perMs: 60_000, concurrency: 5 } };
   const limits = [{ topic: 'orders', ...limit, inProgress: 2, reached: null }];

@@ -130,7 +130,8 @@ test(
       topics: [{ name: topic, queues: 1 }],
       retentions: [{ name: topic, retentionMs: '30d', maxBytes: '1GiB' }],
       backlogs: [{ topic, policy: 'drop' }],
-      groupLimits: [{ group: 'mailer', topic, messages: 5, perMs: 2_000 }],
+      groupLimits: [{ group: 'mailer', topic, messages: 5, perMs: 2_000, fair: true }],
+      keyLimits: [{ group: 'mailer', topic, orderingKey: 'gold', messages: 0 }],
       schedules: [
         { name: 'leap', topic, cron: '0 5 29 2 *', timeZone: 'Asia/Tokyo', message: { body: 'x', tag: 'T' } },
       ],

@@ -9,7 +9,8 @@ import { Dialog, Failed, useAction } from '../dialog.ts';
 import { Name } from '../elements.ts';
 import type { Notice } from '../view.ts';
 
-type ControlAction = 'setGroupSettings' | 'pauseGroup' | 'resumeGroup' | 'limitGroup' | 'setFairness';
+type ControlAction =
+  'setGroupSettings' | 'pauseGroup' | 'resumeGroup' | 'limitGroup' | 'setFairness' | 'setKeyControls';
 
 export interface ControlDialogProps {
   readonly page: GroupPage;
@@ -155,8 +156,58 @@ export function FairnessDialog(props: ControlDialogProps): JSX.Element {
       h('input', { type: 'checkbox', checked: isFair, onChange: () => setFair(!isFair) }),
       'Ordering keys take turns',
     ),
+    !isFair && before.keys !== undefined ? h('p', null, 'This also ends the limits and pauses of single keys.') : null,
     isFair ? perKey.rate.input('Rate of each key, like 100/m; empty: any') : null,
     isFair ? perKey.concurrency.input('Jobs of each key at once; empty: any number') : null,
+  );
+}
+
+/** In the limit of one key: the common limit does not apply to it. */
+const NONE = 'none';
+
+function orNone<T>({ read, forms }: FieldReader<T>, none: T): FieldReader<T> {
+  return { read: (text) => (text.trim().toLowerCase() === NONE ? none : read(text)), forms: `${forms}; or ${NONE}` };
+}
+
+/** @param orderingKey the one with which the dialog begins, in `topic` */
+export function KeyDialog(
+  props: ControlDialogProps & { readonly topic: string; readonly orderingKey: string },
+): JSX.Element {
+  const { page, topic } = props;
+  const keys = page.controls?.limits.find((limit) => limit.topic === topic)?.keys ?? [];
+  const [orderingKey, setKey] = useState(props.orderingKey);
+  const before = keys.find((key) => key.orderingKey === orderingKey);
+  const onInput = (event: Event): void => setKey((event.currentTarget as HTMLInputElement).value);
+
+  // Each field shows what the named key has now, until the user changes it.
+  const ownRate = before?.messages === 0 ? NONE : rateText(before ?? {});
+  const ownConcurrency = before?.concurrency === 0 ? NONE : String(before?.concurrency ?? '');
+  const rate = useField(ownRate, orNone<KeyLimit>(RATE, { messages: 0 }), true);
+  const concurrency = useField(ownConcurrency, orNone(CONCURRENCY, 0), true);
+  const [chosenPause, setPaused] = useState<boolean>();
+  const isPaused = chosenPause ?? before?.isPaused ?? false;
+
+  const amounts = { ...rate.value, ...(typeof concurrency.value === 'number' && { concurrency: concurrency.value }) };
+  const isValid = orderingKey !== '' && rate.value !== null && concurrency.value !== null;
+  const request = isValid ? { group: page.group, topic, orderingKey, ...amounts, isPaused } : null;
+  return h(
+    ControlDialog<'setKeyControls'>,
+    { ...props, verb: 'One key of', button: 'Save key', action: 'setKeyControls', request },
+    h('p', null, 'This concerns only one ordering key in ', h(Name, { text: topic }), '. Running handlers finish.'),
+    h(
+      'label',
+      { class: 'field' },
+      'Ordering key',
+      h('input', { value: orderingKey, autocomplete: 'off', spellcheck: false, onInput }),
+    ),
+    rate.input(`Its rate, like 100/m, or ${NONE}; empty: as for all keys`),
+    concurrency.input(`Its jobs at once, or ${NONE}; empty: as for all keys`),
+    h(
+      'label',
+      { class: 'check' },
+      h('input', { type: 'checkbox', checked: isPaused, onChange: () => setPaused(!isPaused) }),
+      'Paused',
+    ),
   );
 }
 
@@ -256,8 +307,9 @@ interface TextField<T> {
   readonly input: (label: string) => JSX.Element;
 }
 
-function useField<T>(initial: string, { read, forms }: FieldReader<T>): TextField<T> {
-  const [text, set] = useState(initial);
+/** @param follows the field shows each new `initial`, until the user types */
+function useField<T>(initial: string, { read, forms }: FieldReader<T>, follows = false): TextField<T> {
+  const [text = initial, set] = useState(follows ? undefined : initial);
   const value = text.trim() === '' ? undefined : read(text);
   const onInput = (event: Event): void => set((event.currentTarget as HTMLInputElement).value);
   const input = (label: string): JSX.Element =>

@@ -7,6 +7,8 @@ import { formatCount, formatDuration } from '../../texts/format.ts';
 import { holdOf, keyText } from '../../texts/key-texts.ts';
 import { Link, Name, Panel } from '../elements.ts';
 import { type Column, Table } from '../list.ts';
+import type { ViewProps } from '../view.ts';
+import { KeyButton } from './group-controls.ts';
 
 const FOLDED_ROWS = 5;
 
@@ -26,10 +28,24 @@ function KeyName({ topic, row }: { readonly topic: string; readonly row: BusyKey
 }
 
 /** The keys with the most unfinished jobs, on a topic on which the group is fair. */
-export function BusiestKeys({ topic, keys, keyCount, unread }: TopicKeys): JSX.Element {
+export function BusiestKeys({
+  topic,
+  keys,
+  keyCount,
+  unread,
+  view,
+}: TopicKeys & { readonly view: ViewProps<'group'> }): JSX.Element {
   const [isOpen, setOpen] = useState(false);
   const rows = isOpen ? keys : keys.slice(0, FOLDED_ROWS);
-  const columns = [{ id: 'key', title: 'Key', cell: (row: BusyKey) => h(KeyName, { topic, row }) }, ...COLUMNS];
+  const columns: readonly Column<BusyKey>[] = [
+    { id: 'key', title: 'Key', cell: (row) => h(KeyName, { topic, row }) },
+    ...COLUMNS,
+    {
+      id: 'actions',
+      title: 'Actions',
+      cell: ({ key }) => (key ? h(KeyButton, { ...view, topic, orderingKey: key }) : null),
+    },
+  ];
   const keyOf = ({ brokerName, queueId, offset, key }: BusyKey): string => `${brokerName}/${queueId} ${key ?? offset}`;
   const button = { type: 'button', class: 'small', onClick: () => setOpen(!isOpen) } as const;
   return h(

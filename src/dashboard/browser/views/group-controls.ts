@@ -6,6 +6,7 @@ import { shellWord } from '../../texts/format.ts';
 import {
   type ControlDialogProps,
   FairnessDialog,
+  KeyDialog,
   LimitDialog,
   PauseDialog,
   ResumeDialog,
@@ -68,6 +69,22 @@ export function PauseButton(props: ViewProps<'group'>): JSX.Element {
       });
 }
 
+/** Limits, pauses or resumes one key. Without `orderingKey`, the dialog asks for it. */
+export function KeyButton({
+  topic,
+  orderingKey,
+  ...props
+}: ViewProps<'group'> & { readonly topic: string; readonly orderingKey?: string }): JSX.Element {
+  return h(ControlButton, {
+    ...props,
+    label: orderingKey === undefined ? 'One key…' : 'Limit or pause…',
+    action: 'setKeyControls',
+    command: ['pause', `--topic ${shellWord(topic)} --ordering-key ${shellWord(orderingKey ?? 'KEY')}`],
+    dialog: (dialog) => h(KeyDialog, { ...dialog, topic, orderingKey: orderingKey ?? '' }),
+    isSmall: true,
+  });
+}
+
 export function RemedyButton({
   remedy: { act, topic },
   ...props
@@ -111,6 +128,7 @@ export function RemedyButton({
 export function Controls(props: ViewProps<'group'>): JSX.Element {
   const { controls, topics } = props.answer;
   const topic = topics[0] ?? controls?.limits[0]?.topic;
+  const fairTopic = controls?.limits.find(({ fair }) => fair)?.topic;
   const tools = h(
     'div',
     { class: 'acts' },
@@ -140,6 +158,7 @@ export function Controls(props: ViewProps<'group'>): JSX.Element {
       isSmall: true,
       isDisabled: topic === undefined,
     }),
+    fairTopic === undefined ? null : h(KeyButton, { ...props, topic: fairTopic }),
   );
   return h(
     Panel,

@@ -118,7 +118,7 @@ export function GroupView(props: ViewProps<'group'>): JSX.Element {
     h(EvidencePanels, answer),
     h(PacePlots, { page: answer }),
     answer.blockedKeys === undefined ? null : h(BlockedKeys, { blocked: answer.blockedKeys }),
-    answer.busiestKeys?.map((keys) => h(BusiestKeys, { ...keys, key: keys.topic })),
+    answer.busiestKeys?.map((keys) => h(BusiestKeys, { ...keys, view: props, key: keys.topic })),
     pop === null ? null : h(PopConsumers, { pop, isPartial }),
     h(Queues, props),
     pop === null ? h(Members, { page: answer }) : null,

@@ -76,6 +76,7 @@ const ACTIONS = {
   pauseGroup: changes(group),
   resumeGroup: changes(group),
   limitGroup: changes((t) => ({ ...both(t), limit: { concurrency: 100 } })),
+  setKeyControls: changes((t) => ({ ...both(t), orderingKey: 'k', isPaused: true })),
   setFairness: changes((t) => ({ ...both(t), fairness: true })),
   changeSchedule: changes(
     ...['run', 'remove'].map((change) => (t: Target) => ({ ...topic(t), name: SCHEDULE, change })),
