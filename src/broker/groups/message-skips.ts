@@ -5,11 +5,11 @@ import type { BrokerContext } from '../context.ts';
 import { refusalError } from '../refusals/causes.ts';
 import type { Session } from '../session.ts';
 import { queueKey } from '../topics/state/topics.ts';
-import { isSelfAssigned } from './state/groups.ts';
+import { isBroadcasting, isSelfAssigned } from './state/groups.ts';
 
 /**
- * Asks the owner of a queue to give up one message. The leader remembers nothing of it: the operator's client repeats
- * the request until the owner has committed (src/client/admin/skip-message.ts has the overview).
+ * Asks the owner of a queue to give up one message. The leader does not remember the request: the operator's client
+ * repeats it until the owner has committed (src/client/admin/skip-message.ts has the overview).
  */
 export function askOwnerToSkip(
   context: BrokerContext,
@@ -30,8 +30,21 @@ export function askOwnerToSkip(
     throw new LedgerError('BAD_REQUEST', `${name} has workers, so remove the job instead: \`${remove}\``);
   }
 
+  if (isBroadcasting(group))
+    throw new LedgerError(
+      'BAD_REQUEST',
+      `${name} broadcasts: each member keeps its own offsets, so none can be skipped`,
+    );
+
+  const committed = group.offsets.get(key) ?? 0;
+  if (committed > offset) return { state: 'passed' };
+
+  // A reset may have moved the group back since the last request. An idle owner would then skip all messages between.
+  const queue = topic.queues[queueId];
+  const isNext = queue !== undefined && offset === Math.max(committed, queue.minOffset) && offset < queue.nextOffset;
+  if (!isNext) return { state: 'notNext' };
+
   const owned = group.owned.get(key);
-  if ((group.offsets.get(key) ?? 0) > offset) return { state: 'passed' };
   if (isSelfAssigned(group)) return { state: 'ownerUnable' };
   if (owned === undefined || owned.owner === '') return { state: 'noOwner' };
 

@@ -26,15 +26,18 @@ export interface SkippedMessage extends MessageQueue {
 }
 
 export interface SkipPlan extends SkippedMessage {
-  /** Who skips the message. */
-  readonly way: Exclude<SkipState, 'passed'>;
+  /** With `ownerAble`, the queue's owner gives the message up. Otherwise the committed offset is moved past it. */
+  readonly way: Exclude<SkipState, 'passed' | 'notNext'>;
+  /** The group's offset when the plan was made; −1 = none. */
+  readonly committedOffset: number;
   /** Later messages that come again if the owner has finished them. 0 unless the way is `ownerUnable`. */
   readonly mayRepeat: number;
 }
 
 /**
  * Changes nothing.
- * @throws LedgerError FENCED if the message is not the group's next one, BAD_REQUEST for a group of workers
+ * @throws LedgerError FENCED if the message is not the group's next one, BAD_REQUEST if the group has workers or
+ * broadcasts
  */
 export async function planSkip(port: GroupPort, message: SkippedMessage): Promise<SkipPlan> {
   const { group, topic, brokerName, queueId, offset } = message;
@@ -45,14 +48,13 @@ export async function planSkip(port: GroupPort, message: SkippedMessage): Promis
   if (progress === undefined) throw notNext(message);
 
   const { state } = await port.ask(brokerName, Op.groupSkip, { group, topic, queueId, offset, isTrial: true });
-  // Without a commit, or behind retention, the group continues at the first stored message.
-  const { maxOffset, lag, doneAhead = 0 } = progress;
-  if (state === 'passed' || lag === 0 || maxOffset - lag - doneAhead !== offset) throw notNext(message);
+  const { committedOffset, lag } = progress;
+  if (state === 'passed' || state === 'notNext' || lag === 0) throw notNext(message);
 
-  return { ...message, way: state, mayRepeat: state === 'ownerUnable' ? lag - 1 : 0 };
+  return { ...message, way: state, committedOffset, mayRepeat: state === 'ownerUnable' ? lag - 1 : 0 };
 }
 
-/** @throws LedgerError FENCED if the group has passed the message, OUTCOME_UNKNOWN if the skip is not confirmed */
+/** @throws LedgerError FENCED if the message is no longer the next one, OUTCOME_UNKNOWN if the skip is not confirmed */
 export async function skipAsPlanned(port: GroupPort, plan: SkipPlan): Promise<void> {
   try {
     await (plan.way === 'ownerAble' ? askOwner(port, plan) : moveOffset(port, plan));
@@ -61,15 +63,17 @@ export async function skipAsPlanned(port: GroupPort, plan: SkipPlan): Promise<vo
   }
 }
 
-async function askOwner(port: GroupPort, { group, topic, brokerName, queueId, offset }: SkipPlan): Promise<void> {
+async function askOwner(port: GroupPort, plan: SkipPlan): Promise<void> {
+  const { group, topic, brokerName, queueId, offset } = plan;
   const { core, timeoutMs } = port;
   const endMs = core.io.clock.monotonicMs() + timeoutMs;
 
   for (let waitMs = FIRST_WAIT_MS; ; waitMs = Math.min(2 * waitMs, LONGEST_WAIT_MS)) {
     const { state } = await port.ask(brokerName, Op.groupSkip, { group, topic, queueId, offset });
     if (state === 'passed') return;
+    if (state === 'notNext') throw notNext(plan);
 
-    // The owner may come back with what it has finished. Moving the offset would make it forget that.
+    // The consumer may get the queue back. Moving the offset now would make it repeat the messages it has finished.
     if (state !== 'ownerAble') throw new LedgerError('DEADLINE_EXCEEDED', 'the consumer has lost the queue');
     if (core.io.clock.monotonicMs() >= endMs)
       throw new LedgerError('DEADLINE_EXCEEDED', 'the consumer does not react, so its process may be blocked');
@@ -83,10 +87,11 @@ async function moveOffset(port: GroupPort, plan: SkipPlan): Promise<void> {
     (await port.ask(brokerName, Op.groupResetOffset, { group, topic, queueId, offset })).previous;
 
   const previous = await moveTo(plan.offset + 1);
-  if (previous <= plan.offset) return;
+  const wasMovedBack = previous >= 0 && previous < plan.committedOffset;
+  if (previous <= plan.offset && !wasMovedBack) return;
 
-  // A commit came between the plan and the move, which may therefore have gone back.
-  if (previous > plan.offset + 1) await moveTo(previous);
+  // A commit or a reset came between the plan and the move. The move is undone, or it would repeat or skip others.
+  if (previous !== plan.offset + 1) await moveTo(previous);
   throw notNext(plan);
 }
 

@@ -335,8 +335,11 @@ export const groupResetOffset = operation(36, {
   response: map({ previous: boundaryOffsetOrNone }),
 });
 
-/** `passed`: the committed offset is behind the message. Otherwise, whether the queue's owner can give it up. */
-const skipState = oneOf('passed', 'ownerAble', 'ownerUnable', 'noOwner');
+/**
+ * `passed`: the group has committed a later offset. `notNext`: an earlier message comes first, or the message does not
+ * exist. The other states tell whether the queue has an owner that can give the message up.
+ */
+const skipState = oneOf('passed', 'notNext', 'ownerAble', 'ownerUnable', 'noOwner');
 export type SkipState = Value<typeof skipState>;
 
 /** Asks the owner of a stream's queue to give up a message, if it is able to. Repeat it until the state is `passed`. */
@@ -348,7 +351,7 @@ export const groupSkip = operation(238, {
     topic: name,
     queueId: u16,
     offset: messageOffset,
-    /** Only tells the state. */
+    /** The leader answers with the state, and does not ask the owner. */
     isTrial: optional(bool),
   }),
   response: map({ state: skipState }),

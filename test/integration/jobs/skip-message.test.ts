@@ -7,6 +7,7 @@ import { groupPage } from '../../../src/dashboard/answers/groups.ts';
 import { clusterOf } from '../../../src/dashboard/cluster.ts';
 import { sourcesOf } from '../../../src/dashboard/sources.ts';
 import type { ConsumeContext, LedgerClient, ReceivedMessage } from '../../../src/index.ts';
+import { Op } from '../../../src/protocol/operations.ts';
 import { query } from '../../unit/dashboard/fake-cluster.ts';
 import { type Cluster, simulate } from './cluster.ts';
 
@@ -16,6 +17,7 @@ const FOREVER = new Promise<void>(() => {});
 
 interface Stream extends Cluster {
   readonly app: LedgerClient;
+  readonly port: GroupPort;
   skip(offset: number): Promise<void>;
 }
 
@@ -30,7 +32,7 @@ function withStream(messages: number, run: (stream: Stream) => Promise<void>): P
       await skipAsPlanned(port, await planSkip(port, { group: 'billing', ...QUEUE, offset }));
       await cluster.sleep(1_000);
     };
-    await run({ ...cluster, app, skip });
+    await run({ ...cluster, app, port, skip });
   });
 }
 
@@ -113,6 +115,46 @@ test('a paused consumer skips a message that it has not begun', () =>
     consumer.resume();
     await sleep(5_000);
     expect(got).toEqual([1, 2]);
+  }));
+
+test.each(['an idle owner', 'no owner'])('a skip that a reset has overtaken passes no message, with %s', (owner) =>
+  withStream(5, async ({ app, port, sleep }) => {
+    const got: number[] = [];
+    const consumer = app.consumer({ ...BILLING, handler: ({ offset }) => void got.push(offset) });
+    const moveTo = (offset: number) =>
+      port.ask('a', Op.groupResetOffset, { group: 'billing', topic: 'orders', queueId: 0, offset });
+    consumer.pause();
+    await moveTo(3);
+    if (owner === 'an idle owner') await consumer.start();
+
+    const plan = await planSkip(port, { group: 'billing', ...QUEUE, offset: 3 });
+    await moveTo(0);
+    await sleep(1_000);
+    const outcome = await skipAsPlanned(port, plan).catch((error: unknown) => error);
+
+    consumer.resume();
+    await consumer.start();
+    await sleep(5_000);
+    expect(got).toEqual([0, 1, 2, 3, 4]);
+    expect(outcome).toMatchObject({ code: 'FENCED' });
+  }),
+);
+
+test('the owner is not asked to skip a message that is not stored yet', () =>
+  withStream(2, async ({ app, port, sleep }) => {
+    await app.consumer({ ...BILLING, handler: () => {} }).start();
+    await sleep(10_000);
+
+    const request = { group: 'billing', topic: 'orders', queueId: 0, offset: 2 };
+    expect(await port.ask('a', Op.groupSkip, request)).toEqual({ state: 'notNext' });
+  }));
+
+test('a broadcasting group is refused, because its members ignore the offsets that it once committed', () =>
+  withStream(3, async ({ app, port, skip }) => {
+    await port.ask('a', Op.groupResetOffset, { group: 'billing', topic: 'orders', queueId: 0, offset: 0 });
+    await app.consumer({ ...BILLING, messageModel: 'broadcasting', handler: () => FOREVER }).start();
+
+    await expect(skip(0)).rejects.toThrow('billing broadcasts');
   }));
 
 test('a group of workers is refused, because its finished jobs would run again', () =>

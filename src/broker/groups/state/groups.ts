@@ -748,6 +748,10 @@ export const isClaimed = (group: GroupState | undefined): boolean =>
 export const isSelfAssigned = (group: GroupState): boolean =>
   group.plan.strategy === 'byClients' && group.members.size > 0;
 
+/** Whether the group has members that each read all queues, at offsets that the group does not store. */
+export const isBroadcasting = (group: GroupState): boolean =>
+  group.plan.strategy === 'broadcasting' && group.members.size > 0;
+
 /** Whether an operator has set the offset of the queue, and the self-assigned members may not know it yet. */
 export const isResetPending = (group: GroupState, key: number): boolean =>
   isSelfAssigned(group) && group.preset.has(key);
