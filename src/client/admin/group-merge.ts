@@ -33,6 +33,7 @@ export function mergeGroups(lists: readonly (readonly GroupSummary[])[]): GroupS
         ...retryingOf([known, each]),
         ...(popConsumers > 0 && { popConsumers }),
         ...(settledLetters > 0 && { settledLetters }),
+        ...((known.isBroadcasting || each.isBroadcasting) && { isBroadcasting: true }),
       });
     }
   }

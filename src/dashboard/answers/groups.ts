@@ -60,6 +60,7 @@ export function groupRows(
     return {
       group,
       lag,
+      ...(state.isBroadcasting && { isBroadcasting: true }),
       ...(retrying !== undefined && { retrying }),
       oldestMs,
       trend: trendOf(sources, group, lag, isComplete, atMs),

@@ -6,6 +6,8 @@ import type { QueueRow, QueueTrouble, Remedy } from './queues.ts';
 export interface GroupRow {
   readonly group: string;
   readonly lag: number;
+  /** Its members keep their own offsets, so a `lag` of 0 does not mean that they have read everything. */
+  readonly isBroadcasting?: true;
   /** Failed messages of a stream that wait for their retry: no part of the lag. Missing: none; null: not known yet. */
   readonly retrying?: number | null;
   /** Age of the oldest message that is not committed; 0 without lag. */

@@ -6,7 +6,10 @@ export interface QueueTrouble {
   readonly kind: Trouble;
   readonly isStream?: true;
   readonly topic: string;
+  /** Time since the group was last healthy, unless `isMessageAge` is set. */
   readonly forMs: number;
+  /** `forMs` is the age of a stream's oldest message, which can be much older than the trouble. */
+  readonly isMessageAge?: true;
   /** The worker that fails every job. */
   readonly worker?: string | undefined;
 }

@@ -3,6 +3,13 @@ import type { GroupRow } from '../api/groups.ts';
 import type { Problem } from '../api/overview.ts';
 import { troubleCause, troubleTitle } from './health-texts.ts';
 
+/**
+ * Names the time that stands beside a group's problem. That time is never the age of the present trouble alone: it
+ * includes earlier troubles of other kinds, or it is the age of the oldest message.
+ */
+export const ageLabel = (trouble: GroupRow['trouble']): string =>
+  trouble && !trouble.isMessageAge ? 'in trouble for' : 'oldest message';
+
 /** A group that is behind, as a row in the list of problems. */
 export function groupProblem(
   { group, trouble, members, oldestMs, lag }: GroupRow,

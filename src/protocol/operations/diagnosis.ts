@@ -175,5 +175,9 @@ export const groupHandlerError = operation(170, {
   response: empty,
 });
 
-/** A producer that the broker has forgotten, such as after a quiet day, begins a new sequence. No send fails by that. */
+/**
+ * After these codes, a producer begins a new sequence and sends again, such as when the broker has forgotten it after a
+ * quiet day. The send fails only if an earlier attempt got no answer. The broker cannot know that, so only the producer
+ * reports it, as OUTCOME_UNKNOWN.
+ */
 export const isNewSequence = (code: string): boolean => code === 'UNKNOWN_PRODUCER' || code === 'OUT_OF_SEQUENCE';

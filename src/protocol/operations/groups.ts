@@ -273,6 +273,8 @@ export const groupList = operation(34, {
         popConsumers: optional(u32),
         settledLetters: optional(u53),
         retrying,
+        /** Its members keep their own offsets, so `lag` does not tell how far they have read. */
+        isBroadcasting: optional(bool),
       }),
     ),
     /** Where the next part begins. Missing: this was the last one. */

@@ -111,15 +111,15 @@ test('a broadcasting group is not said to have read nothing', async () => {
 });
 
 test.each([
-  ['jobs', 'queues'],
-  ['', 'overview'],
-])('the time beside a trouble does not read as its own age: /%s', async (address, name) => {
+  ['jobs', 'queues', 'in trouble for'],
+  ['', 'overview', 'oldest message'],
+])('the time beside a trouble does not read as its own age: /%s', async (address, name, label) => {
   await open(address);
-  await expectText('in trouble for', name);
+  await expectText(label, name);
   expect(await page.evaluate(TABLE_OVERHANG)).toBe(0);
 
   await page.setViewportSize({ width: 390, height: 720 });
-  await expectText('in trouble for', `${name}-narrow`);
+  await expectText(label, `${name}-narrow`);
   await expect.poll(() => page.evaluate('document.documentElement.scrollWidth')).toBeLessThanOrEqual(390);
 });
 

@@ -2,14 +2,19 @@
 import { beforeEach, describe, expect, test } from 'vitest';
 import { calmText } from '../../../src/cli/output/problems-text.ts';
 import { answerAction } from '../../../src/dashboard/answers/dispatch.ts';
+import { groupsPage } from '../../../src/dashboard/answers/groups.ts';
 import { sendsOf } from '../../../src/dashboard/answers/overview.ts';
 import { topicPage, topicsPage } from '../../../src/dashboard/answers/topics.ts';
 import type { ActionName, Actions } from '../../../src/dashboard/api/actions.ts';
 import type { GroupToWatch } from '../../../src/dashboard/api/overview.ts';
+import type { QueueRow } from '../../../src/dashboard/api/queues.ts';
+import { streamHealth } from '../../../src/dashboard/diagnosis/stream-health.ts';
 import { type Sources, sourcesOf } from '../../../src/dashboard/sources.ts';
 import { ATTEMPTS, CONCURRENCY, DELAYS, PAUSE, RATE } from '../../../src/dashboard/texts/control-fields.ts';
 import { controlsCause } from '../../../src/dashboard/texts/control-texts.ts';
-import { changedQueuesText } from '../../../src/dashboard/texts/reset-texts.ts';
+import { frequentErrorsTitle } from '../../../src/dashboard/texts/failure-texts.ts';
+import { ageLabel } from '../../../src/dashboard/texts/group-problem.ts';
+import { changedQueuesText, listedMoves } from '../../../src/dashboard/texts/reset-texts.ts';
 import type { HistoryResponse } from '../../../src/protocol/operations/history.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { FakeCluster, intercepted, query } from './fake-cluster.ts';
@@ -124,4 +129,39 @@ describe('skipping one message of a consumer', () => {
     await expect(act('skipMessage', message)).rejects.toThrow(/not confirmed.*may be blocked/);
     expect(await committed()).toBe(0);
   });
+});
+
+test('the list of groups marks a broadcasting one, whose lag the brokers do not know', async () => {
+  const member = { group: 'caches', member: 'web-1', topics: ['orders'], sessionTimeoutMs: 60_000 };
+  for (const brokerName of ['a', 'b'])
+    await cluster.groups.port().ask(brokerName, Op.groupJoin, { ...member, strategy: 'broadcasting' });
+
+  const { rows } = await groupsPage(sources, query());
+  expect(rows.filter(({ isBroadcasting }) => isBroadcasting).map(({ group }) => group)).toEqual(['caches']);
+});
+
+test('the age of a stream’s oldest message is not called the time of its trouble', () => {
+  const trouble = { kind: 'noWorker', isStream: true, topic: 'orders', forMs: 40_000 } as const;
+  const stream = streamHealth({ trouble, topics: ['orders'] } as unknown as QueueRow, 3 * 86_400_000);
+
+  expect(ageLabel(stream?.trouble)).toBe('oldest message');
+  expect(ageLabel(trouble)).toBe('in trouble for');
+});
+
+test('frequent errors that were counted a while ago say so', () => {
+  const counts = { searched: 1_400, isComplete: true, nowMs: 0 };
+
+  expect(frequentErrorsTitle(counts, 1_400, 4_000)).toBe('Most frequent errors');
+  expect(frequentErrorsTitle(counts, 1_400, 45_000)).toMatch(/^Most frequent errors, counted 45\ss ago$/);
+  expect(frequentErrorsTitle(counts, 1_500, 4_000)).toBe('Most frequent errors when there were 1,400');
+});
+
+test('the dialog of a reset lists a bounded number of queues, and those that move first', () => {
+  const still = { brokerName: 'a', from: 0, to: 0, repeats: 0, skips: 0 };
+  const moves = Array.from({ length: 65_535 }, (_, queueId) => ({ ...still, queueId }));
+  const moving = { ...still, queueId: 65_534, to: 7, skips: 7 };
+
+  const listed = listedMoves(moves.with(-1, moving));
+  expect([listed.length, listed[0]]).toEqual([100, moving]);
+  expect(listedMoves([moves[0], moving] as typeof moves)).toEqual([moves[0], moving]);
 });

@@ -62,8 +62,8 @@ export class Outcomes {
   }
 
   /**
-   * The consumer no longer waits for a call, because an operator has skipped its first message. The others are finished
-   * if the handler has acknowledged them. The rest come again, and lose no attempt.
+   * Settles the rest of a batch whose first message an operator has skipped while the handler still runs. Messages that
+   * the handler has acknowledged are finished. The others are delivered again, and this call counts as no attempt.
    */
   interrupt({ queue, messages, failures }: Attempt): void {
     const isUndone = ({ hasOwnOutcome, ownFailure }: ReceivedMessage): boolean => !hasOwnOutcome || ownFailure !== null;

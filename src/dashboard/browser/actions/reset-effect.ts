@@ -1,8 +1,9 @@
-import { h, type JSX } from 'preact';
+import { Fragment, h, type JSX } from 'preact';
 import { counted } from '../../../base/counted.ts';
 import type { QueueMovePreview, ResetPreview } from '../../api/actions.ts';
 import { formatCount } from '../../texts/format.ts';
 import { missedText } from '../../texts/missed-texts.ts';
+import { listedMoves } from '../../texts/reset-texts.ts';
 import { Name } from '../elements.ts';
 import { type Column, Table } from '../list.ts';
 
@@ -91,7 +92,19 @@ export function Effect({ group, plan, hasJobs, isSkip = false }: EffectProps): J
     h('p', null, h('strong', null, h(Name, { text: group }), ` ${effect}.`), ` ${othersText(plan, hasJobs, isSkip)}`),
     notes.map((text) => h('p', { key: text }, h(Name, { text }))),
     failed.length === 0 ? null : h('p', { class: 'warning' }, `Some queues are left out. ${missedText(failed)}`),
-    hasJobs ? null : h(Table<QueueMovePreview>, { caption: 'Queues', columns: COLUMNS, rows: queues, keyOf }),
+    hasJobs ? null : h(Moves, { queues }),
+  );
+}
+
+function Moves({ queues }: Pick<ResetPreview, 'queues'>): JSX.Element {
+  const rows = listedMoves(queues);
+  const unlisted = queues.length - rows.length;
+  return h(
+    Fragment,
+    null,
+    h(Table<QueueMovePreview>, { caption: 'Queues', columns: COLUMNS, rows, keyOf }),
+    unlisted > 0 &&
+      h('p', { class: 'secondary' }, `The numbers above the table include ${counted(unlisted, 'more queue')}.`),
   );
 }
 

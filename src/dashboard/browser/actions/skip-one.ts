@@ -88,7 +88,7 @@ function OtherMessages({ hasOwner, mayRepeat }: SkipPreview): JSX.Element {
   }
 
   const text = hasOwner
-    ? 'No finished message runs again. If the message is in a batch, the unfinished rest of that batch comes again.'
+    ? 'No finished message runs again. If the message is in a batch, the unfinished rest of that batch comes again. A “for await” loop that hangs in this message stays stuck: restart its process.'
     : 'No consumer has this queue now. The next one begins with the message after this one.';
   return h('p', null, text);
 }

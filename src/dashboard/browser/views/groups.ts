@@ -16,7 +16,12 @@ const columnsOf = (isPartial: boolean): readonly Column<ListedGroup>[] => [
     cell: ({ health }) => (health === undefined ? UNKNOWN : h(Health, { queue: health, isPartial })),
     hasValue: ({ health }) => health !== undefined,
   },
-  { id: 'lag', title: 'Lag', isNumber: true, cell: ({ lag }) => formatAtLeast(lag, isPartial) },
+  {
+    id: 'lag',
+    title: 'Lag',
+    isNumber: true,
+    cell: ({ lag, isBroadcasting }) => (isBroadcasting && lag === 0 ? UNKNOWN : formatAtLeast(lag, isPartial)),
+  },
   {
     id: 'retrying',
     title: 'Retrying',

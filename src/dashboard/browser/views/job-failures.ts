@@ -1,5 +1,6 @@
 import { h, type JSX } from 'preact';
 import type { Frequent, JobsPage } from '../../api/jobs.ts';
+import { frequentErrorsTitle } from '../../texts/failure-texts.ts';
 import { formatCount } from '../../texts/format.ts';
 import type { PageAddress } from '../address.ts';
 import { Failed } from '../dialog.ts';
@@ -24,7 +25,8 @@ interface FailuresProps {
 }
 
 /** The most frequent errors and workers of a list that is too long to read. A click narrows the list to one. */
-export function Failures({ group, jobs: { topic, state }, total, actedAt, place }: FailuresProps): JSX.Element | null {
+export function Failures({ group, jobs, total, actedAt, place }: FailuresProps): JSX.Element | null {
+  const { topic, state, nowMs } = jobs;
   const subject = `${topic} ${state}`;
   // A short list is read again after each change, a long one when it has grown or shrunk by about a fifth.
   const size = total <= SHORT_LIST ? total : `about ${Math.round(4 * Math.log2(total))}`;
@@ -39,15 +41,13 @@ export function Failures({ group, jobs: { topic, state }, total, actedAt, place 
       { class: 'failures' },
       error === null ? h('p', { class: 'secondary' }, 'Counting the errors …') : h(Failed, { error }),
     );
-  const { errors, workers, searched, isComplete } = answer;
+  const { errors, workers, searched } = answer;
   if (errors.length + workers.length === 0) return null;
-  const outdated = searched === total ? '' : ` when there were ${formatCount(searched)}`;
-  const among = isComplete ? outdated : ` among the first ${formatCount(searched)}`;
   return h(
     'div',
     { class: 'failures' },
     h(Ranking, {
-      title: `Most frequent errors${among}`,
+      title: frequentErrorsTitle(answer, total, nowMs),
       name: 'errorKind',
       rows: errors,
       searched,

@@ -2,7 +2,7 @@ import { h, type JSX } from 'preact';
 import { counted } from '../../../base/counted.ts';
 import type { BrokerGroupSummary, OverviewPage, Problem, Sends } from '../../api/overview.ts';
 import { formatAtLeast, formatCount, formatDuration, formatRate, UNKNOWN } from '../../texts/format.ts';
-import { groupProblem } from '../../texts/group-problem.ts';
+import { ageLabel, groupProblem } from '../../texts/group-problem.ts';
 import { countTile, Disk, Head, Link, Name, Panel, Sentence, Status, Tiles } from '../elements.ts';
 import { type Column, Table } from '../list.ts';
 import { Plot } from '../plot.ts';
@@ -87,17 +87,22 @@ const MIN_BOUND_MS = 60_000;
 
 const isOfGroup = ({ kind }: Pick<Problem, 'kind'>): boolean => kind === 'noMembers' || kind === 'consumerLag';
 
-function ageText({ kind, forMs, mayBeOlder }: Problem): string {
+interface ShownProblem extends Problem {
+  /** For a consumer group: what `forMs` measures. */
+  readonly timeLabel?: string;
+}
+
+function ageText({ kind, forMs, mayBeOlder, timeLabel }: ShownProblem): string {
   if (forMs === null || forMs < (mayBeOlder ? MIN_BOUND_MS : 1_000)) return '';
-  // The time of a consumer group includes its earlier troubles of other kinds.
-  if (isOfGroup({ kind })) return `in trouble for ${formatDuration(forMs)}`;
+  if (isOfGroup({ kind })) return timeLabel === undefined ? '' : `${timeLabel} ${formatDuration(forMs)}`;
   return `for ${mayBeOlder ? 'at least ' : ''}${formatDuration(forMs)}`;
 }
 
 /** One list. It also has the groups that have not been behind for long enough to raise an alert. */
-function problemsOf({ problems, toWatch }: OverviewPage): Problem[] {
+function problemsOf({ problems, toWatch }: OverviewPage): ShownProblem[] {
   const ofGroups = toWatch.map((row) => ({
     ...groupProblem(row, row.cause),
+    timeLabel: ageLabel(row.trouble),
     ...(row.trouble && { severity: severityOf(row.trouble) }),
   }));
   const others = problems.filter(
@@ -150,7 +155,7 @@ export function OverviewView({ answer }: ViewProps<'overview'>): JSX.Element {
 }
 
 interface ProblemsProps {
-  readonly problems: readonly Problem[];
+  readonly problems: readonly ShownProblem[];
   /** Number of consumer groups that are behind or fail, listed or not. */
   readonly watched: number;
   /** Number of other problems that are not listed. */

@@ -3,6 +3,7 @@ import { counted } from '../../../base/counted.ts';
 import type { Trouble } from '../../../protocol/operations/job-health.ts';
 import type { PlacedQueue, QueueRow, QueueTrouble } from '../../api/queues.ts';
 import { formatAtLeast, formatCount, formatDuration } from '../../texts/format.ts';
+import { ageLabel } from '../../texts/group-problem.ts';
 import { healthText, troubleCause } from '../../texts/health-texts.ts';
 import { Head, Link, NameLink, NoneVisible, Status } from '../elements.ts';
 import { type Column, Filter, List } from '../list.ts';
@@ -25,8 +26,7 @@ export function Health({ queue, isPartial }: { readonly queue: QueueRow; readonl
       { title: troubleCause(trouble) },
       h(Status, { severity: severityOf(trouble) }, h('strong', null, text)),
       ' ',
-      // The time includes earlier troubles of other kinds, so it must not read as the age of this one.
-      h('span', { class: 'secondary' }, 'in trouble for ', h('bdi', null, formatDuration(trouble.forMs))),
+      h('span', { class: 'secondary' }, `${ageLabel(trouble)} `, h('bdi', null, formatDuration(trouble.forMs))),
     );
   if (isPartial || !isJudged || heldBy === 'pause') return h('span', { class: 'secondary' }, text);
   const hasDeaths = queue.hasNewDeadLetters || queue.isQuietAfterDeaths || queue.crashes;
