@@ -1,6 +1,7 @@
 import { afterEach, describe, expect, vi } from 'vitest';
 import { JournalReader } from '../../../../src/broker/jobs/events/journal-reader.ts';
 import { EventService } from '../../../../src/broker/jobs/events/service.ts';
+import { RemovedJobs } from '../../../../src/broker/jobs/state/removed-jobs.ts';
 import { StoredEntries } from '../../../../src/broker/search/stored-entries.ts';
 import { OffsetShift } from '../../../../src/broker/shift/state.ts';
 import { GroupPort } from '../../../../src/client/admin/group-port.ts';
@@ -117,10 +118,23 @@ describe('pages', () => {
       await jobs.remove(added);
       expect(await read()).not.toContain('secret');
       for (const hours of [24, 24]) await passHours(hours);
+      // As a crowded table would, after the trim.
+      vi.spyOn(RemovedJobs.prototype, 'has').mockReturnValue(false);
       expect(await read()).toContain('"failed"');
       expect(await read()).not.toContain('secret');
     },
   );
+
+  scenario('a removed job stays hidden when its group is created again', async ({ app, jobs }) => {
+    const added = await jobs.add('x', { tag: 'secret' });
+    const { next } = await jobs.events();
+    await jobs.remove(added);
+    await app.admin().deleteGroup('q', { force: true });
+    await jobs.register();
+
+    const { events } = await jobs.events({ cursor: next, types: ['removed'] });
+    expect(events.map(({ msgId, tag }) => [msgId, tag])).toEqual([[added.msgId, undefined]]);
+  });
 
   scenario('a page does not end between the lines of one note', async ({ jobs }) => {
     const { next } = await jobs.events();

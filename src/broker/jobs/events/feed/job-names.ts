@@ -16,7 +16,7 @@ export interface JobName {
   readonly tag?: string | undefined;
   /** The message is a job of this group alone. */
   readonly onlyGroup?: string | undefined;
-  /** Only if its message is deleted: the table of removed jobs then no longer has it. */
+  /** Only if its message is deleted: a crowded table of removed jobs forgets such jobs first. */
   readonly isRemoved?: boolean;
 }
 

@@ -4,6 +4,7 @@ import { comparePlaces, type ListPlace } from '../../../../protocol/operations/j
 import type { RequestBody, ResponseBody } from '../../../../protocol/operations.ts';
 import type { BrokerStateMachine } from '../../../state/state-machine.ts';
 import type { QueueState, TopicState } from '../../../topics/state/topics.ts';
+import { DELETED_GROUPS } from '../../state/removed-jobs.ts';
 import { type Fact, type JournalReader, placeOfFact } from '../journal-reader.ts';
 import { type EventParts, isRemovedAt, journalOf, MAX_TEXT_BYTES, sizeOf } from '../parts.ts';
 import { EVERY_GROUP } from '../state/journal.ts';
@@ -148,9 +149,18 @@ export class PageReader {
     // Only a marked queue has results. In any other, the entry of an acknowledgement adds nothing to the event.
     const isPlain = fact.type === 'finished' && !this.#parts.context.state.notes.isMarked(group, this.#topic.id);
     // The event of a delayed job leads to no offset, so it cannot tell whether the job was removed later.
-    const isHidden = queue === null || name.isRemoved === true || isRemovedAt(this.#parts, group, queue, fact.offset);
+    const isHidden = queue === null || name.isRemoved === true || (await this.#isRemoved(queue, fact));
     const rows = isPlain ? [plainEventOf(fact)] : await this.#texts.of(fact, isHidden);
     return rows.map((row) => Object.assign(row, tag === undefined || isHidden ? { msgId } : { msgId, tag }));
+  }
+
+  /** The removals of all deleted groups share a table, so only the journal tells which of them were this group's. */
+  async #isRemoved(queue: QueueState, { offset, position }: Fact): Promise<boolean> {
+    if (isRemovedAt(this.#parts, this.#request.group, queue, offset)) return true;
+    if (!isRemovedAt(this.#parts, DELETED_GROUPS, queue, offset)) return false;
+
+    const { facts } = await this.#journal.ofJob(queue.queueId, offset);
+    return facts.some((later) => later.type === 'removed' && later.position >= position);
   }
 
   #nameless({ type, timeMs }: Fact): LedgerError {
