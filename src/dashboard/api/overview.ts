@@ -22,6 +22,8 @@ export interface Problem {
   readonly forMs: number | null;
   /** The brokers do not know when it began, so `forMs` counts from the first known sight of it. */
   readonly mayBeOlder?: boolean;
+  /** `forMs` is the age of a stream's oldest message, which can be much older than the problem. */
+  readonly isMessageAge?: true;
   /** What to do, in one or two sentences. */
   readonly remedy: string;
 }

@@ -7,8 +7,8 @@ import { troubleCause, troubleTitle } from './health-texts.ts';
  * Names the time that stands beside a group's problem. That time is never the age of the present trouble alone: it
  * includes earlier troubles of other kinds, or it is the age of the oldest message.
  */
-export const ageLabel = (trouble: GroupRow['trouble']): string =>
-  trouble && !trouble.isMessageAge ? 'in trouble for' : 'oldest message';
+export const ageLabel = ({ isMessageAge }: Pick<Problem, 'forMs' | 'isMessageAge'>): string =>
+  isMessageAge ? 'oldest message' : 'in trouble for';
 
 /** A group that is behind, as a row in the list of problems. */
 export function groupProblem(
@@ -28,7 +28,7 @@ export function groupProblem(
       remedy: cause ?? troubleCause(trouble),
     };
   }
-  const stream = { ...about, link: { page: 'group', name: group }, forMs: oldestMs ?? 0 } as const;
+  const stream = { ...about, link: { page: 'group', name: group }, forMs: oldestMs ?? 0, isMessageAge: true } as const;
   if (members === 0)
     return { ...stream, kind: 'noMembers', title: 'No consumer', remedy: cause ?? 'Start a consumer of this group.' };
   const remedy = cause ?? 'The page of the group shows which queues and members are behind.';

@@ -13,7 +13,7 @@ import { type Sources, sourcesOf } from '../../../src/dashboard/sources.ts';
 import { ATTEMPTS, CONCURRENCY, DELAYS, PAUSE, RATE } from '../../../src/dashboard/texts/control-fields.ts';
 import { controlsCause } from '../../../src/dashboard/texts/control-texts.ts';
 import { frequentErrorsTitle } from '../../../src/dashboard/texts/failure-texts.ts';
-import { ageLabel } from '../../../src/dashboard/texts/group-problem.ts';
+import { ageLabel, groupProblem } from '../../../src/dashboard/texts/group-problem.ts';
 import { changedQueuesText, listedMoves } from '../../../src/dashboard/texts/reset-texts.ts';
 import type { HistoryResponse } from '../../../src/protocol/operations/history.ts';
 import { Op } from '../../../src/protocol/operations.ts';
@@ -144,8 +144,11 @@ test('the age of a stream’s oldest message is not called the time of its troub
   const trouble = { kind: 'noWorker', isStream: true, topic: 'orders', forMs: 40_000 } as const;
   const stream = streamHealth({ trouble, topics: ['orders'] } as unknown as QueueRow, 3 * 86_400_000);
 
-  expect(ageLabel(stream?.trouble)).toBe('oldest message');
+  expect(stream?.trouble && ageLabel(stream.trouble)).toBe('oldest message');
   expect(ageLabel(trouble)).toBe('in trouble for');
+
+  const row = { group: 'billing', lag: 1, oldestMs: 600_000, trend: null, members: 0, deadLetters: 0 };
+  expect(ageLabel(groupProblem(row, null))).toBe('oldest message');
 });
 
 test('frequent errors that were counted a while ago say so', () => {

@@ -87,22 +87,17 @@ const MIN_BOUND_MS = 60_000;
 
 const isOfGroup = ({ kind }: Pick<Problem, 'kind'>): boolean => kind === 'noMembers' || kind === 'consumerLag';
 
-interface ShownProblem extends Problem {
-  /** For a consumer group: what `forMs` measures. */
-  readonly timeLabel?: string;
-}
-
-function ageText({ kind, forMs, mayBeOlder, timeLabel }: ShownProblem): string {
+function ageText(problem: Problem): string {
+  const { forMs, mayBeOlder } = problem;
   if (forMs === null || forMs < (mayBeOlder ? MIN_BOUND_MS : 1_000)) return '';
-  if (isOfGroup({ kind })) return timeLabel === undefined ? '' : `${timeLabel} ${formatDuration(forMs)}`;
+  if (isOfGroup(problem)) return `${ageLabel(problem)} ${formatDuration(forMs)}`;
   return `for ${mayBeOlder ? 'at least ' : ''}${formatDuration(forMs)}`;
 }
 
 /** One list. It also has the groups that have not been behind for long enough to raise an alert. */
-function problemsOf({ problems, toWatch }: OverviewPage): ShownProblem[] {
+function problemsOf({ problems, toWatch }: OverviewPage): Problem[] {
   const ofGroups = toWatch.map((row) => ({
     ...groupProblem(row, row.cause),
-    timeLabel: ageLabel(row.trouble),
     ...(row.trouble && { severity: severityOf(row.trouble) }),
   }));
   const others = problems.filter(
@@ -155,7 +150,7 @@ export function OverviewView({ answer }: ViewProps<'overview'>): JSX.Element {
 }
 
 interface ProblemsProps {
-  readonly problems: readonly ShownProblem[];
+  readonly problems: readonly Problem[];
   /** Number of consumer groups that are behind or fail, listed or not. */
   readonly watched: number;
   /** Number of other problems that are not listed. */
