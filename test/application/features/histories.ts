@@ -104,10 +104,8 @@ export const histories: Feature<Webhook> = {
     const needs = stage.unique();
     const jobs = await stage.addMany(3, (at) => [{}, { failures: 2 }, { needs }][at] as Webhook, { keys: [key] });
     const [plain, flaky, letter] = jobs as [Job, Job, Job];
-    await mend(stage, letter, needs);
+    const [feed] = await Promise.all([eventsAfter(stage, cursor, jobs), mend(stage, letter, needs)]);
     await stage.untilRun('finished', ...jobs);
-
-    const feed = await eventsAfter(stage, cursor, jobs);
     for (const job of jobs) await checkStory(stage, job, feed);
 
     const again = await rerun(stage, plain);

@@ -110,3 +110,18 @@ test('a queue that moves keeps its followers, unless its old part is deleted bef
     expect(idsOf(events)).toEqual(idsOf([...added, ...later]));
     expect(lab.warnings.filter((text) => text.includes('follow'))).toEqual([]);
   }));
+
+test('a cursor fails if a broker group may have got and lost the queue since', () =>
+  inLab(async (lab) => {
+    const jobs = lab.queue;
+    const { next } = await jobs.events();
+    await lab.move('b');
+    await addEach(jobs, 3);
+    await finishAll(jobs);
+
+    await lab.move('a');
+    await lab.topics.remove('b', true);
+    await lab.sleep(5_000);
+    expect(await lab.port.brokerNames('q')).toEqual(['a']);
+    await expect(jobs.events({ cursor: next })).rejects.toMatchObject(LOST);
+  }));
