@@ -1,4 +1,5 @@
 import { afterEach, describe, expect, vi } from 'vitest';
+import { JobNames } from '../../../../src/broker/jobs/events/feed/job-names.ts';
 import { JournalReader } from '../../../../src/broker/jobs/events/journal-reader.ts';
 import { EventService } from '../../../../src/broker/jobs/events/service.ts';
 import { RemovedJobs } from '../../../../src/broker/jobs/state/removed-jobs.ts';
@@ -202,6 +203,21 @@ describe('costs', () => {
     expect(items).toBeLessThan(2_000);
   });
 
+  scenario('the second of a cursor is read although a trim has deleted its mark', async ({ jobs }) => {
+    const { next } = await jobs.events();
+    const added = await jobs.add('x');
+    await finishAll(jobs);
+
+    const { since } = JournalReader.prototype;
+    vi.spyOn(JournalReader.prototype, 'marks').mockImplementation(async function* () {});
+    vi.spyOn(JournalReader.prototype, 'since').mockImplementationOnce(async function* (this: JournalReader, ...range) {
+      const [first] = (await Array.fromAsync(since.apply(this, range))).flatMap(({ facts }) => facts);
+      // The items of other queues come before the first event.
+      for (;;) yield { facts: [], upTo: [first?.timeMs as number] };
+    });
+    expect((await jobs.events({ cursor: next })).events[0]).toMatchObject({ type: 'started', msgId: added.msgId });
+  });
+
   scenario('the entries of plain acknowledgements are not read', async ({ jobs }) => {
     const { next } = await jobs.events();
     await jobs.addMany(bodies(100));
@@ -226,7 +242,7 @@ describe('a call fails rather than miss an event', () => {
     await expect(jobs.events({ sinceMs: events[0]?.timeMs })).rejects.toMatchObject(LOST);
   });
 
-  scenario('an old job is named by its delivery, and its end fails without one', async ({ jobs, passHours }) => {
+  scenario('an old job is named by its delivery, and its removal comes without one', async ({ jobs, passHours }) => {
     const [removed, ...finished] = await jobs.addMany(bodies(50));
     await jobs.add('x', { tag: 'unwanted' });
     for (const hours of [24, 40]) await passHours(hours);
@@ -239,10 +255,25 @@ describe('a call fails rather than miss an event', () => {
 
     expect(await jobs.get(finished[0]?.msgId as string)).toBeNull();
     expect(idsOf((await readAll(jobs, { cursor: next, types: ENDS })).events)).toEqual(idsOf(finished));
-    expect((await jobs.events({ cursor: next })).events).toMatchObject([{ type: 'removed', msgId: removed?.msgId }]);
-    await expect(jobs.events({ cursor: afterRemoval })).rejects.toMatchObject({
+    expect((await jobs.events({ cursor: next })).events[0]).toMatchObject({ type: 'removed', msgId: removed?.msgId });
+
+    const { events } = await readAll(jobs, { cursor: afterRemoval, types: ['removed', 'finished'] });
+    expect(events.map(({ type }) => type)).toEqual(['removed', ...finished.map(() => 'finished')]);
+    expect(events[0]).not.toHaveProperty('msgId');
+  });
+
+  scenario('at the end of a job whose id is deleted, after the events before it', async ({ jobs }) => {
+    const { next } = await jobs.events();
+    await jobs.add('x');
+    await finishAll(jobs);
+    const { inQueue } = JobNames.prototype;
+    vi.spyOn(JobNames.prototype, 'inQueue').mockImplementationOnce(inQueue).mockResolvedValue(null);
+
+    const page = await jobs.events({ cursor: next });
+    expect(page.events).toMatchObject([{ type: 'started' }]);
+    await expect(jobs.events({ cursor: page.next })).rejects.toMatchObject({
       ...LOST,
-      detail: expect.stringContaining('the event "removed"'),
+      detail: expect.stringContaining('the event "finished"'),
     });
   });
 

@@ -14,6 +14,11 @@ import { JobNames } from './job-names.ts';
 import { Walks } from './walks.ts';
 
 const MAX_READ_MS = 1_000;
+/**
+ * These events need no delivery, so no entry may repeat the id of their job. Retention can delete an old job right after
+ * such an event, and to fail then would stop followers that are only seconds behind.
+ */
+const MAY_LACK_ID: ReadonlySet<Fact['type']> = new Set(['removed', 'hastened']);
 
 type Request = RequestBody<'jobEvents'>;
 type Read = Pick<ResponseBody<'jobEvents'>, 'events' | 'next' | 'isBehind'>;
@@ -141,7 +146,7 @@ export class PageReader {
     const queue = fact.isDelayed ? null : (this.#topic.queues[fact.queueId] as QueueState);
     const naming = queue ? this.#names.inQueue(queue, fact.offset) : this.#names.delayed(fact.offset, fact.queueId);
     const name = await naming.catch(askAgainIfMoved);
-    if (name === null) return null;
+    if (name === null) return MAY_LACK_ID.has(fact.type) ? this.#texts.of(fact, true) : null;
 
     const { msgId, tag, onlyGroup = group } = name;
     if (onlyGroup !== group) return [];

@@ -6,6 +6,8 @@ const MAX_EMPTY_READS = 4;
 /** Marks are chained from the newest to the oldest. So they are looked up in windows, which grow by this factor. */
 const WINDOW_GROWTH = 8;
 const FIRST_WINDOW_MS = 60 * MARK_MS;
+/** All marks of a window are read before its first event, and that must not take longer than a request may. */
+const MAX_WINDOW_MS = 4 * 3_600_000;
 
 const periodOf = (timeMs: number): number => timeMs - (timeMs % MARK_MS);
 
@@ -38,14 +40,18 @@ export class Walks {
   }
 
   async *#byMarks(fromMs: number): AsyncGenerator<Step> {
-    let startMs = periodOf(fromMs);
-    for (let windowMs = FIRST_WINDOW_MS; startMs <= this.#toMs; windowMs *= WINDOW_GROWTH) {
+    // The mark of this period lies before the cursor, where a trim may have deleted it.
+    yield* this.#restOfPeriod(fromMs);
+
+    let windowMs = FIRST_WINDOW_MS;
+    for (let startMs = periodOf(fromMs) + MARK_MS; startMs <= this.#toMs;) {
       const endMs = startMs + windowMs;
       const periods = await Array.fromAsync(this.#periods(startMs, endMs - 1));
-      for (const periodMs of periods.reverse()) yield* this.#restOfPeriod(Math.max(periodMs, fromMs));
+      for (const periodMs of periods.reverse()) yield* this.#restOfPeriod(periodMs);
 
       yield { facts: [], upTo: [endMs] };
       startMs = endMs;
+      windowMs = Math.min(windowMs * WINDOW_GROWTH, MAX_WINDOW_MS);
     }
   }
 
