@@ -12,6 +12,10 @@ export const MAX_INDEXED_KEYS = 8;
  */
 const MAX_FURTHER_KEYS = 16_384;
 const SPACE = 0x20;
+/** No key has a space. */
+const UNINDEXED_KEYS = Buffer.from('unindexed keys');
+/** The index has the batches that exceed one of these limits under this hash, too, for searches that must miss none. */
+export const UNINDEXED_KEYS_HASH: number = shortCrc32(UNINDEXED_KEYS, 0, UNINDEXED_KEYS.length);
 
 /**
  * Collects the hashes of the keys of a checked batch's messages, for the index. The hash of the first key is in the
@@ -23,14 +27,20 @@ export function batchKeyHashes(bytes: Uint8Array, at: number, into: number[]): v
   // Setting the length is a call into V8's runtime, even if it does not change.
   if (into.length > 0) into.length = 0;
   let further = MAX_FURTHER_KEYS;
+  let hasUnindexed = false;
   const end = unitAt(at, batchCount(bytes, at));
   for (let unit = unitAt(at, 0); unit < end; unit += INDEX_UNIT_BYTES) {
     const flags = readU32(bytes, unit + Unit.flags);
     if (flags === 0) continue;
     const hash = readU32(bytes, unit + Unit.keyHash);
     if ((flags & UnitFlag.hasKeys) !== 0 && hash !== into.at(-1)) into.push(hash);
-    if ((flags & UnitFlag.manyKeys) !== 0) further -= furtherKeys(bytes, unit, end, further, into);
+    if ((flags & UnitFlag.manyKeys) === 0) continue;
+
+    const before = into.length;
+    if (!addFurtherKeys(bytes, unit, end, further, into)) hasUnindexed = true;
+    further -= into.length - before;
   }
+  if (hasUnindexed) into.push(UNINDEXED_KEYS_HASH);
 }
 
 /**
@@ -73,14 +83,14 @@ function rangeOf(bytes: Uint8Array, unit: number, regionAt: number, name: string
   return findPropertyRange(bytes, from, from + readU32(bytes, unit + Unit.propertiesBytes), name);
 }
 
-/** Adds the hashes of a message's unique key, and of its keys after the first. @returns how many were counted */
-function furtherKeys(bytes: Uint8Array, unit: number, end: number, max: number, into: number[]): number {
-  if (max <= 0) return 0;
+/** Adds the hashes of a message's unique key, and of its keys after the first. @returns false if some are left out */
+function addFurtherKeys(bytes: Uint8Array, unit: number, end: number, max: number, into: number[]): boolean {
+  if (max <= 0) return false;
   const unique = rangeOf(bytes, unit, end, Property.uniqueKey);
   if (unique !== null) into.push(shortCrc32(bytes, unique.from, unique.to));
   const counted = unique === null ? 0 : 1;
   const keys = rangeOf(bytes, unit, end, Property.keys);
-  if (keys === null) return counted;
+  if (keys === null) return true;
   const mostWords = Math.min(MAX_INDEXED_KEYS, max + 1 - counted);
   let wordAt = keys.from;
   let words = 0;
@@ -89,7 +99,7 @@ function furtherKeys(bytes: Uint8Array, unit: number, end: number, max: number, 
     if (i > wordAt && words++ > 0) into.push(shortCrc32(bytes, wordAt, i));
     wordAt = i + 1;
   }
-  return counted + Math.max(0, words - 1);
+  return wordAt >= keys.to;
 }
 
 /**

@@ -1,7 +1,12 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { crc32 } from '../../../src/base/crc.ts';
-import { batchKeyHashes, MAX_INDEXED_KEYS, messagesWithKey } from '../../../src/protocol/batch-keys.ts';
+import {
+  batchKeyHashes,
+  MAX_INDEXED_KEYS,
+  messagesWithKey,
+  UNINDEXED_KEYS_HASH,
+} from '../../../src/protocol/batch-keys.ts';
 import { unitAt } from '../../../src/protocol/record-batch.ts';
 import { makeBatch } from '../../tools/support/fake-broker.ts';
 
@@ -33,10 +38,18 @@ describe('keys of a batch', () => {
     );
   });
 
-  test('a batch of messages with one key costs one item, a message with very many keys eight', () => {
+  test('a batch of messages with one key costs one item, a message with very many keys eight and a mark', () => {
     expect(hashesOf(makeBatch({ keys: Array.from({ length: 100 }, () => ['order']) }))).toEqual([crc('order')]);
     const many = Array.from({ length: 50 }, (_, i) => `k${i}`);
-    expect(hashesOf(makeBatch({ keys: [many] }))).toEqual(many.slice(0, MAX_INDEXED_KEYS).map(crc));
+    const indexed = many.slice(0, MAX_INDEXED_KEYS).map(crc);
+    expect(hashesOf(makeBatch({ keys: [many] }))).toEqual([...indexed, UNINDEXED_KEYS_HASH]);
+  });
+
+  test('a batch with more keys than the index takes is marked once', () => {
+    const keys = Array.from({ length: 2_400 }, (_, i) => [...'abcdefgh'].map((letter) => `${letter}${i}`));
+    const hashes = hashesOf(makeBatch({ keys }));
+    expect(hashes).not.toContain(crc('h2399'));
+    expect(hashes.indexOf(UNINDEXED_KEYS_HASH)).toBe(hashes.length - 1);
   });
 
   test('properties that do not parse have no keys, and never throw where entries are applied', () => {

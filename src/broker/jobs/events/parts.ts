@@ -23,7 +23,12 @@ export function journalOf({ ids, context }: EventParts, group: string, topic: Pi
   return new JournalReader(ids, context.state.journal.ownerOf(group, topic.id), context.state);
 }
 
-export function isRemovedAt({ context }: EventParts, group: string, queue: QueueState, offset: number): boolean {
+export function isRemovedAt(
+  { context }: Pick<EventParts, 'context'>,
+  group: string,
+  queue: QueueState,
+  offset: number,
+): boolean {
   const { removed, skipped } = context.state.pop;
   return [removed, skipped.maybeRemoved].some((table) => table.has(placeOf(group, queue), offset));
 }

@@ -1,5 +1,6 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { JournalReader } from '../../../../src/broker/jobs/events/journal-reader.ts';
+import { StateLimits } from '../../../../src/broker/limits.ts';
 import { GroupPort } from '../../../../src/client/admin/group-port.ts';
 import { JobLists } from '../../../../src/client/admin/job-lists.ts';
 import { openCore } from '../../../../src/client/open-core.ts';
@@ -106,6 +107,69 @@ test('after a reset, a job is listed only by its last run', () =>
     });
     expect([await bodiesIn(mails), await bodiesIn(mails, { key: 'k' })]).toEqual([['finishes'], ['finishes']]);
     expect(await bodiesIn(mails, { untilMs: first?.sinceMs as number })).toEqual([]);
+  }));
+
+test('a retried dead letter is listed once, although a reset has run both of its messages', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const { app, mails } = await mailsIn(cluster);
+    const added = await mails.add('retried', { keys: ['k'] });
+    await drain(mails, () => Promise.reject(new NonRetryableError('no address')));
+    await mails.retry(added);
+    await drain(mails);
+
+    for (const delaysMs of [
+      [100, 2_000],
+      [2_000, 100],
+    ]) {
+      await app.admin().resetOffsets('mails', 'mails', 'first');
+      await drain(mails, () => cluster.sleep(delaysMs.shift() as number));
+      expect(delaysMs).toEqual([]);
+      for (const query of [{}, { key: 'k' }])
+        expect(await finishedIn(mails, query)).toMatchObject([{ durationMs: expect.closeTo(2_000, -2.5) }]);
+    }
+  }));
+
+test('each key of a job finds and erases it, although the index has only the first eight', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const { mails } = await mailsIn(cluster);
+    await mails.add('many keys', { keys: range(12).map((i) => `k${i}`) });
+    await mails.add('one key', { keys: ['k11'] });
+    await mails.add('other keys', { keys: range(12).map((i) => `other${i}`) });
+    await drain(mails);
+
+    expect((await bodiesIn(mails, { key: 'k11' })).sort()).toEqual(['many keys', 'one key']);
+    await mails.removeAll({ state: 'finished', key: 'k11' });
+    expect(await bodiesIn(mails)).toEqual(['other keys']);
+  }));
+
+test('a dedupKey finds the job that another group has added', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const { app, mails } = await mailsIn(cluster);
+    const audit = app.jobs('mails', { group: 'audit', consumeFromWhere: 'first' });
+    await audit.create();
+    await mails.add('of mails', { dedupKey: 'ann', dedupUntil: 'finished' });
+    await drain(mails);
+    // The table of keys forgets a group some time after its last job.
+    await cluster.sleep(120_000);
+    await audit.add('of audit', { dedupKey: 'bob', dedupUntil: 'finished' });
+    await drain(audit);
+
+    expect(await bodiesIn(audit, { key: 'ann' })).toEqual(['of mails']);
+  }));
+
+test('a job stays listed, and can run again, when the table of skipped jobs has forgotten its end', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const limit = vi.spyOn(StateLimits as { maxSkippedRuns: number }, 'maxSkippedRuns', 'get').mockReturnValue(2);
+    onTestFinished(() => limit.mockRestore());
+    const mails = cluster.client().jobs('mails');
+    await mails.create({ queues: 1 });
+    const [first] = await mails.addMany(range(10).map((i) => ({ body: `${i}` })));
+    await drain(mails, (job) => {
+      if (Number(job.text()) % 2 === 1) throw new NonRetryableError('no address');
+    });
+
+    expect((await bodiesIn(mails)).sort().join('')).toBe('02468');
+    await mails.rerun(first?.msgId as string);
   }));
 
 test('a finished job that was removed is not listed, has no time, and cannot run again', () =>

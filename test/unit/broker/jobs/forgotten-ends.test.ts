@@ -35,7 +35,7 @@ async function acknowledge(jobs: SmallDisks, isSkipped: (offset: number) => bool
   await jobs.ask(Op.popAckRanges, { ...JOBS, ranges, mayWait: false });
 }
 
-test('a full table of skipped jobs makes old jobs unknown, and no skipped one finished', async () => {
+test('after a full table of skipped jobs, the journal tells the finished ones, and no skipped one is finished', async () => {
   const jobs = jobsWith({ maxSkippedRuns: 8 });
   await acknowledge(jobs, (offset) => offset % 2 === 1);
   jobs.expectSameElsewhere();
@@ -44,7 +44,8 @@ test('a full table of skipped jobs makes old jobs unknown, and no skipped one fi
   const states = await statesOf(jobs);
   const finished = OFFSETS.filter((offset) => states[offset] === 'finished');
   expect(new Set(states)).toEqual(new Set(['unknown', 'finished']));
-  expect(finished).toEqual([24, 26, 28, 30, 32, 34, 36, 38]);
+  expect(finished).toEqual(OFFSETS.filter((offset) => offset % 2 === 0));
+  expect(jobs.state.pop.skipped.forgotten.size).toBe(24);
   expect(jobs.state.pop.skipped.jobs.runCount).toBeLessThanOrEqual(8);
 
   jobs.place('g', 0);
