@@ -94,6 +94,10 @@ export class ClientCore {
     this.#keys = new RequestKeys(io.random);
   }
 
+  get isClosed(): boolean {
+    return this.#sleeps.closed;
+  }
+
   /** Ends early when the client closes. */
   sleep(delayMs: number): Promise<void> {
     return this.#sleeps.sleep(delayMs);
@@ -193,7 +197,7 @@ export class ClientCore {
       const nowMs = clock.monotonicMs();
       if (nowMs >= deadlineAt && goesOn?.() === true) deadlineAt = nowMs + timeoutMs;
       const leftMs = deadlineAt - nowMs;
-      if (this.#sleeps.closed) throw new LedgerError('CLOSED');
+      if (this.isClosed) throw new LedgerError('CLOSED');
       if (leftMs <= 0 && failure?.code === 'BUSY') throw doubt ?? failure;
       if (leftMs <= 0) throw failure ?? this.router.noLeader(brokerName);
       const link = this.router.leader(brokerName);

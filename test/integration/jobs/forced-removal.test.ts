@@ -3,6 +3,7 @@ import { DatabaseSync } from 'node:sqlite';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { WorkerNotices } from '../../../src/broker/jobs/removal/worker-notices.ts';
 import { openCore } from '../../../src/client/open-core.ts';
+import { PoppedDelivery } from '../../../src/client/pop/popped-delivery.ts';
 import { answerAction } from '../../../src/dashboard/answers/dispatch.ts';
 import { clusterOf } from '../../../src/dashboard/cluster.ts';
 import { sourcesOf } from '../../../src/dashboard/sources.ts';
@@ -218,15 +219,37 @@ test('the call fails while a removed handler has an open transaction, and also w
     const producer = client.transactionProducer({ group: 'splitters', checkLocalTransaction: () => 'unknown' });
     await queue.work(async () => {
       const transaction = await producer.begin({ ...page(KEY), delayMs: HOUR_MS });
-      await cluster.sleep(20_000);
+      await cluster.sleep(100_000);
       await transaction.commit();
     });
     await queue.add('split', OF_KEY);
     await cluster.sleep(100);
 
     await expect(queue.removeAll(CANCEL)).rejects.toThrow(`JOB_RUNNING: worker ${client.clientId} has not confirmed`);
+    await cluster.sleep(75_000);
     expect(await codeOf(queue.removeAll(CANCEL))).toBe('JOB_RUNNING');
+    await cluster.sleep(5_000);
     expect([(await queue.removeAll(CANCEL)).removed, await jobsLeft(queue)]).toEqual([1, 0]);
+  }));
+
+test('a worker does not confirm a removal before a renewal has told it which jobs it has lost', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const queue = await queueIn(cluster.client(), 'pages');
+    const added = Promise.withResolvers<string>();
+    const split = async (): Promise<void> => {
+      await cluster.sleep(3_000);
+      added.resolve(await codeOf(queue.add('page', OF_KEY)));
+    };
+    await queue.work(split, { onError: () => {} });
+    await queue.add('split', OF_KEY);
+    await cluster.sleep(100);
+
+    // The leader has not met the worker when it proposes the removal, and the worker's first renewal fails.
+    vi.spyOn(WorkerNotices.prototype, 'proposed').mockReturnValue();
+    vi.spyOn(PoppedDelivery, 'renewAll').mockRejectedValueOnce(new Error('no answer'));
+    onTestFinished(() => void vi.restoreAllMocks());
+    await queue.removeAll(CANCEL);
+    expect(await added.promise).toBe('RECEIPT_EXPIRED');
   }));
 
 test('the call fails if matching jobs keep coming, or a broker group is down', () =>

@@ -14,8 +14,9 @@ import type { Candidate } from '../lists/candidates.ts';
 const CONFIRM_MS = 8_000;
 /** Workers renew their jobs as soon as they find a new leader, and need up to this time to find it. */
 const RECONNECT_MS = 3_000;
-/** A default reservation. A worker that is silent for so long counts as dead. */
-const SILENCE_MS = 70_000;
+/** A default reservation. After it, each job that a worker still holds has been renewed at the new leader. */
+const RESERVATION_MS = 70_000;
+/** A notice stays open until its worker confirms it or loses its connection. */
 const MAX_OPEN = 100_000;
 /** The clients that answer a notice. Brokers refuse those before 0.8.0. */
 const CONFIRMING_AGENT = /^ledgermq-node\/(?!0\.8\.)/;
@@ -29,8 +30,6 @@ type Subject = Omit<JobsRevoked, 'notice' | 'proposed'>;
 interface Notice {
   readonly subject: Subject;
   readonly session: Session;
-  /** Monotonic. */
-  readonly sentMs: number;
   readonly end: PromiseWithResolvers<void>;
 }
 
@@ -43,7 +42,7 @@ interface Notice {
 export class WorkerNotices implements Lifecycle {
   readonly #context: BrokerContext;
   readonly #registry: ConsumerRegistry;
-  /** By id, the oldest first. */
+  /** By id. */
   readonly #open = new Map<string, Notice>();
   /** One for each removal whose entries are not applied yet. */
   readonly #observers = new Set<(group: string, checkpoint: Checkpoint) => void>();
@@ -112,7 +111,7 @@ export class WorkerNotices implements Lifecycle {
     const leadingMs = clock.monotonicMs() - this.#tookOverMs;
     if (leadingMs < RECONNECT_MS) await sleep(clock, RECONNECT_MS - leadingMs);
     this.#checkRoom();
-    for (const { session, topics } of leadingMs < SILENCE_MS ? this.#registry.withPaused(group) : [])
+    for (const { session, topics } of leadingMs < RESERVATION_MS ? this.#registry.withPaused(group) : [])
       if (session !== null && topics.has(topic)) this.#tell(session, subject, true);
 
     const awaited = [...this.#open].filter(
@@ -127,7 +126,7 @@ export class WorkerNotices implements Lifecycle {
     const cause = `worker ${late.session.clientId} has not confirmed within ${CONFIRM_MS / 1_000} s that its removed jobs of ${topic} have stopped`;
     throw new LedgerError(
       'JOB_RUNNING',
-      `${cause}: it is blocked, or waits for a send or a transaction. Repeat the call`,
+      `${cause}: it is blocked, or waits for a send or a transaction. Repeat the call, and restart that worker if this lasts`,
     );
   }
 
@@ -154,23 +153,15 @@ export class WorkerNotices implements Lifecycle {
 
   #tell(session: Session, subject: Subject, needsAnswer: boolean): void {
     if (!listens(session)) return;
-    const { clock, replica } = this.#context;
 
     // The term keeps a late answer to an earlier leader from confirming this notice.
-    const notice = `${replica.role().term}.${this.#count++}`;
-    if (needsAnswer)
-      this.#open.set(notice, { subject, session, sentMs: clock.monotonicMs(), end: Promise.withResolvers() });
+    const notice = `${this.#context.replica.role().term}.${this.#count++}`;
+    if (needsAnswer) this.#open.set(notice, { subject, session, end: Promise.withResolvers() });
     session.push(PushKind.jobsRevoked, { ...subject, ...(needsAnswer && { notice }) });
   }
 
-  /** Forgets the notices of silent workers first. @throws LedgerError BUSY */
+  /** @throws LedgerError BUSY */
   #checkRoom(): void {
-    const oldestMs = this.#context.clock.monotonicMs() - SILENCE_MS;
-    for (const [id, { sentMs }] of this.#open) {
-      if (sentMs > oldestMs) break;
-      this.#end(id);
-    }
-
     if (this.#open.size >= MAX_OPEN)
       throw new LedgerError('BUSY', `${MAX_OPEN} removals wait for their workers, the maximum; try again`);
   }
