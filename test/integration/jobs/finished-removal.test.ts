@@ -1,6 +1,7 @@
 /** remove() and removeAll() with the state `finished`, as an application sees them. */
 import { inspect } from 'node:util';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { ResultPacker } from '../../../src/broker/jobs/kept-results/service.ts';
 import { StateLimits } from '../../../src/broker/limits.ts';
 import { type AddedJob, NonRetryableError, type PoppedMessage } from '../../../src/index.ts';
 import { SocketlessHttp } from '../../tools/support/http-jobs.ts';
@@ -168,6 +169,68 @@ scenario('the history of a job that has outlasted its message is hidden', async 
 
   expect(await mails.remove(ann, FINISHED)).toBe(true);
   expect(await readable(ann, 'ann')).toEqual([]);
+});
+
+scenario('an erasure fails unless it would outlast a trim that does not wait for packing', async (scene) => {
+  const { mails, add, run, readable, passDays } = scene;
+  const ann = await add('ann');
+  const bob = await add('bob');
+  await run();
+  await passDays(1, 7);
+  await mails.remove(ann, FINISHED);
+
+  // The packer behaves like this on nearly full disks.
+  vi.spyOn(ResultPacker.prototype, 'afterApply').mockReturnValue();
+  vi.spyOn(ResultPacker.prototype, 'neededFrom').mockReturnValue(Number.POSITIVE_INFINITY);
+  onTestFinished(() => void vi.restoreAllMocks());
+  const ofBob = await mails.remove(bob, FINISHED).catch(() => 'failed');
+  await passDays(1, 7);
+  expect([await readable(ann, 'ann'), ofBob]).toEqual([[], 'failed']);
+});
+
+scenario('removeAll() reaches jobs whose messages are deleted, or says that its filter cannot', async (scene) => {
+  const { mails, add, run, readable, passDays, kill, start } = scene;
+  const onlyResult = await add('ann');
+  await run();
+  expect(await mails.removeAll({ ...FINISHED, key: 'bob' })).toEqual({ removed: 0, running: 0, failed: [] });
+  await passDays(1, 7);
+  const onlyHistory = await add('ann', { keepResult: false });
+  await passDays(1, 1.9);
+  await run();
+  await passDays(1.5);
+  const found = async () => [await readable(onlyResult, 'ann'), await readable(onlyHistory, 'ann')];
+
+  expect(await mails.removeAll({ ...FINISHED, key: 'ann' })).toMatchObject({ removed: 0, hasUnsearchedJobs: true });
+  expect((await mails.removeAll({ ...FINISHED, dryRun: true })).removed).toBe(1);
+  expect(await found()).toEqual([
+    ['state', 'outcome', 'http'],
+    ['state', 'history', 'http'],
+  ]);
+
+  expect(await mails.removeAll(FINISHED)).toEqual({ removed: 1, running: 0, failed: [] });
+  expect(await found()).toEqual([[], []]);
+  const later = await add('bob');
+  await run();
+  await passDays(1, 7);
+  kill('a');
+  start('a');
+  expect([await found(), await mails.result(later)]).toEqual([[[], []], 'result of bob@example.com']);
+});
+
+scenario('jobs that have expired are erased, too', async ({ mails, add, run, readable, options, sleep }) => {
+  const expiring = (name: string) => add(name, { expiresAt: options.io.clock.wallMs() + 1_000 });
+  const ann = await expiring('ann');
+  const bob = await expiring('bob');
+  await sleep(2_000);
+  await run();
+  const stillQueued = await expiring('eve');
+  await sleep(2_000);
+  expect(await readable(ann, 'ann')).toContain('get');
+
+  expect([await mails.remove(ann, FINISHED), await mails.remove(stillQueued, FINISHED)]).toEqual([true, true]);
+  expect((await mails.removeAll({ ...FINISHED, key: 'bob' })).removed).toBe(1);
+  for (const [name, job] of Object.entries({ ann, bob, eve: stillQueued }))
+    expect(await readable(job, name)).toEqual([]);
 });
 
 scenario('a job that waits for an erased one runs, unless it reads the result', async ({ mails, add, run }) => {

@@ -91,6 +91,11 @@ export class EndService implements Lifecycle {
     this.watches.finished(topic, group, id);
   }
 
+  /** Apply has erased all results of a job queue. */
+  forgetResults(): void {
+    this.#recent.clear();
+  }
+
   afterApply(): void {
     this.watches.stateChanged();
   }

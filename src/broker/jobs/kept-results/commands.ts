@@ -1,6 +1,6 @@
 import type { ResultsTopic } from '../../../protocol/names.ts';
 import { LevelOf } from '../../settings/state/feature-level.ts';
-import { command, field, number } from '../../state/command.ts';
+import { command, field, number, text } from '../../state/command.ts';
 
 export const KEPT_RESULT_COMMANDS = {
   /** Creates a topic of results if it is missing, and sets the quota that applies unless an operator sets one. */
@@ -15,4 +15,6 @@ export const KEPT_RESULT_COMMANDS = {
     to: number,
     count: number,
   }),
+  /** Hides all earlier results of a job queue. */
+  resultsEraseAll: command(231, LevelOf.erasedResults, { group: text, topicId: number }),
 };

@@ -1,5 +1,6 @@
 import { AssertionError } from '../../../base/assert.ts';
 import { readU32 } from '../../../base/bytes.ts';
+import { sleep } from '../../../io/waits.ts';
 import { lostResultsText } from '../../../protocol/backlog-texts.ts';
 import { LedgerError } from '../../../protocol/errors.ts';
 import { RESULTS_TOPIC, type ResultsTopic } from '../../../protocol/names.ts';
@@ -8,6 +9,7 @@ import { type BrokerContext, refusalCode } from '../../context.ts';
 import type { Deadline } from '../../deadlines.ts';
 import type { Lifecycle } from '../../lifecycle.ts';
 import type { PendingCommands } from '../../proposals/pending-commands.ts';
+import { ANY_REQUEST, refusalError } from '../../refusals/causes.ts';
 import type { DiskGuard } from '../../retention/disk-guard.ts';
 import { DISK_THRESHOLDS } from '../../retention/disk-thresholds.ts';
 import type { TopicState } from '../../topics/state/topics.ts';
@@ -17,6 +19,9 @@ import type { Unpacked } from './state.ts';
 import { type Round, UnpackedReader } from './unpacked-reader.ts';
 
 const RETRY_MS = 1_000;
+/** packNow() waits this long, which is below the timeout of a client, and looks at the state at this interval. */
+const WAIT_MS = 8_000;
+const LOOK_MS = 5;
 /** After so many failures in a row, trims stop waiting: a note that cannot be repaired must not pin the log. */
 const MAX_FAILURES = 600;
 /** The size of some volumes changes all the time, and each new quota makes retention plan again. */
@@ -52,6 +57,8 @@ export class ResultPacker implements Deadline, Lifecycle {
   /** A segment is being packed, or waits for its next try. */
   #isBusy = false;
   #failures = 0;
+  /** The results before this position do not wait for the end of their segment. */
+  #urgentTo = 0;
   dueMs = 0;
   slot = -1;
 
@@ -83,21 +90,47 @@ export class ResultPacker implements Deadline, Lifecycle {
     return !refusesSends && usedPercent < DISK_THRESHOLDS.packing;
   }
 
+  /**
+   * Resolves when all results that are applied now are packed, so that no trim can lose them.
+   * @throws LedgerError DISK_FULL, BUSY, or that of a lost leadership
+   */
+  async packNow(): Promise<void> {
+    const { clock, leadership, state } = this.#context;
+    const { endPosition, keptResults } = state;
+    const { lost } = keptResults;
+    const untilMs = clock.monotonicMs() + WAIT_MS;
+    this.#urgentTo = endPosition;
+    this.afterApply();
+
+    while (keptResults.lost === lost && clock.monotonicMs() < untilMs) {
+      if (keptResults.unpacked.every(({ from }) => from >= endPosition)) return;
+      if (!leadership.ready) throw refusalError(this.#context, leadership.refusal() ?? 'NOT_READY', ANY_REQUEST);
+      if (!this.#hasRoom) {
+        const cause = `the disks of broker group ${state.brokerName} are too full to store a lasting change of results`;
+        throw new LedgerError('DISK_FULL', `${cause}: free space, and repeat the call`);
+      }
+      await sleep(clock, LOOK_MS);
+    }
+    throw new LedgerError('BUSY', 'the change of results is not stored for good yet; try again');
+  }
+
   afterApply(): void {
     const { leadership, state } = this.#context;
     if (this.#isBusy || !leadership.ready) return;
 
     const [topic] = state.topics.hidden();
-    const [oldest] = state.keptResults.unpacked;
+    const oldest = state.keptResults.unpacked.find(this.#isDue);
     // A lower `retentionBytes` cannot wait for the next result: the copies of earlier ones would keep the log above it.
     if (
       topic !== undefined &&
       state.retentions.defaultResultBytes > (1 + QUOTA_TOLERANCE) * this.#parts.disks.defaultQuotaBytes
     )
       this.#run(this.#lowerQuota(topic.name as ResultsTopic), state.startPosition());
-    else if (oldest !== undefined && oldest.to <= (state.segments.bases.at(-1) ?? 0))
-      this.#run(this.#pack(oldest, leadership.signal), oldest.from);
+    else if (oldest !== undefined) this.#run(this.#pack(oldest, leadership.signal), oldest.from);
   }
+
+  readonly #isDue = ({ from, to }: Unpacked): boolean =>
+    to <= (this.#context.state.segments.bases.at(-1) ?? 0) || from < this.#urgentTo;
 
   #run(work: Promise<boolean>, position: number): void {
     const { deadlines, leadership } = this.#context;

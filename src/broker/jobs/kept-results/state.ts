@@ -2,6 +2,7 @@ import { LARGE_RESULTS_TOPIC, RESULTS_TOPIC, RESULTS_TOPICS, type ResultsTopic }
 import type { LostResults } from '../../../protocol/operations/retentions.ts';
 import { keyHash } from '../../../protocol/record-batch-encoder.ts';
 import type { AppliedEntry } from '../../../replica/types.ts';
+import { StateLimits } from '../../limits.ts';
 import type { MessageIdIndex } from '../../ports.ts';
 import type { ExtendedRetentions } from '../../retention/extended/state/retentions.ts';
 import type { Segments } from '../../retention/state/segments.ts';
@@ -14,7 +15,7 @@ import {
   resultOf,
   type StateTable,
 } from '../../state/state-table.ts';
-import type { Topics } from '../../topics/state/topics.ts';
+import type { TopicState, Topics } from '../../topics/state/topics.ts';
 import type { KEPT_RESULT_COMMANDS } from './commands.ts';
 
 export const MAX_SMALL_BYTES = 1024;
@@ -55,6 +56,8 @@ type Packed = readonly [
   lost:
     | readonly [total: number, logTimeMs: number, cause: LostResults['cause'], retentionMs: number, maxBytes: number]
     | null,
+  /** Missing if it is empty, as it is below feature level 15. */
+  erased?: readonly (readonly [topicId: number, positions: readonly (readonly [group: string, position: number])[]])[],
 ];
 
 /**
@@ -72,6 +75,8 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
   /** One past the position of the last result that was written while packing was off. */
   #skippedTo = 0;
   #lost: LostResults | null = null;
+  /** By topic id and group: the results before this position are erased. It outlasts its group, as the results do. */
+  readonly #erased = new Map<number, Map<string, number>>();
 
   constructor(tables: Tables, ids: () => MessageIdIndex) {
     this.#tables = tables;
@@ -85,6 +90,10 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
 
   get lost(): LostResults | null {
     return this.#lost;
+  }
+
+  erasedBefore(group: string, topicId: number): number {
+    return this.#erased.get(topicId)?.get(group) ?? 0;
   }
 
   /** A note from before this log time is never newer than a packed result of its job. */
@@ -134,7 +143,8 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
     this.#ids().putKeys(LISTS_TOPIC_ID, hashes, position, logTimeMs);
   }
 
-  handle(command: CommandsIn<typeof KEPT_RESULT_COMMANDS>, { logTimeMs }: AppliedEntry): CommandResult {
+  handle(command: CommandsIn<typeof KEPT_RESULT_COMMANDS>, { position, logTimeMs }: AppliedEntry): CommandResult {
+    if (command.type === 'resultsEraseAll') return this.#eraseAll(command.group, command.topicId, position);
     if (command.type === 'resultsOpen') {
       this.#tables.topics.internal(command.topic, 1);
       this.#tables.retentions.defaultResultBytes = command.defaultBytes;
@@ -151,6 +161,18 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
       if (oldest.count > 0) this.recordLoss(oldest.count, 'unpacked', logTimeMs);
     }
     return resultOf(null, [oldest.count]);
+  }
+
+  #eraseAll(group: string, topicId: number, position: number): CommandResult {
+    if (this.#tables.topics.withId(topicId) === undefined) return refused('TOPIC_NOT_FOUND');
+    const groups = this.#erased.get(topicId) ?? new Map<string, number>();
+    if (!groups.has(group) && groups.size >= StateLimits.maxMarkedGroups) return refused('TOO_MANY');
+    this.#erased.set(topicId, groups.set(group, position));
+    return resultOf(null);
+  }
+
+  topicDropped({ id }: TopicState): void {
+    this.#erased.delete(id);
   }
 
   /** The log now begins at `position`. */
@@ -171,20 +193,24 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
     this.#unpacked = [];
     this.#skippedTo = 0;
     this.#lost = null;
+    this.#erased.clear();
   }
 
   pack(): Packed {
     const lost = this.#lost;
-    return [
+    const packed = [
       this.#tables.retentions.defaultResultBytes,
       this.#skippedTo,
       this.#unpacked.map(({ topic, sinceMs, from, to, count }) => [topic, sinceMs, from, to, count]),
       lost && [lost.total, lost.logTimeMs, lost.cause, lost.retentionMs, lost.maxBytes],
-    ];
+    ] satisfies Packed;
+    const erased = Array.from(this.#erased, ([topicId, groups]) => [topicId, [...groups]] as const);
+    return erased.length === 0 ? packed : [...packed, erased];
   }
 
   unpack(packed: unknown): void {
-    const [defaultBytes, skippedTo, unpacked, lost] = packed as Packed;
+    const [defaultBytes, skippedTo, unpacked, lost, erased = []] = packed as Packed;
+    for (const [topicId, groups] of erased) this.#erased.set(topicId, new Map(groups));
     this.#tables.retentions.defaultResultBytes = defaultBytes;
     this.#skippedTo = skippedTo;
     this.#unpacked = unpacked.map(([topic, sinceMs, from, to, count]) => ({ topic, sinceMs, from, to, count }));

@@ -12,4 +12,7 @@ const MARK = '\0';
 export const tombstoneFor = (json: string): string =>
   Buffer.byteLength(json) > MAX_SMALL_BYTES ? MARK.padEnd(MAX_SMALL_BYTES + 1) : MARK;
 
+/** Readers get this tombstone for a result that was erased together with all others of its queue. It is not stored. */
+export const ERASED_WITH_ALL: string = `${MARK}all`;
+
 export const isTombstone = (json: string): boolean => json.startsWith(MARK);

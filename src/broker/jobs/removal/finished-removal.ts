@@ -2,35 +2,41 @@
  * # Removal of finished jobs
  *
  * A finished job enters the table of removed jobs as an earlier copy does (`earlier-copies.ts`). That hides its message
- * and the texts of its history. Its result gets a tombstone (`../notes/tombstones.ts`). The tombstone is written
- * first, because a repeated request would not find a removed job again.
+ * and the texts of its history. Its result gets a tombstone (`../notes/tombstones.ts`), which is packed at once: on
+ * nearly full disks, a trim deletes unpacked results, and the erased one would reappear. The tombstone comes first,
+ * because a repeated request would not find a removed job again.
  *
  * A removal of many jobs walks the queues by offset, since the journal lacks the ends from before an upgrade. A place is
  * [queue id, next offset, end of the walk in that queue].
+ *
+ * A history and a result can outlast the job's message, and only the message has the tag and the keys. So only a
+ * removal without a filter reaches such jobs. It begins with one command that hides all results of the job queue. After
+ * the queues, it reads the journal, where a place is [`IN_JOURNAL`, end of the walk in log time, place in the journal].
  */
 import { LedgerError } from '../../../protocol/errors.ts';
 import { formatMessageId, parseMessageId } from '../../../protocol/message-id.ts';
-import type { ListPlace } from '../../../protocol/operations/job-lists.ts';
+import { comparePlaces, type ListPlace } from '../../../protocol/operations/job-lists.ts';
 import type { RequestBody, ResponseBody } from '../../../protocol/operations.ts';
 import { askedIn, type PendingCommands } from '../../proposals/pending-commands.ts';
 import type { Session } from '../../session.ts';
 import { LevelOf } from '../../settings/state/feature-level.ts';
-import type { TopicState } from '../../topics/state/topics.ts';
+import type { QueueState, TopicState } from '../../topics/state/topics.ts';
 import type { EndService } from '../ends/service.ts';
 import { JobRuns } from '../events/job-runs.ts';
 import type { EventParts } from '../events/parts.ts';
-import { isForgotten, type JobStates, reachedIn, type State } from '../job-state.ts';
+import { isForgotten, type JobStates, reachedIn, SKIPPED, type State } from '../job-state.ts';
 import type { Candidate, Scope } from '../lists/candidates.ts';
 import { Rows } from '../lists/rows.ts';
 import type { NoteReader } from '../notes/note-reader.ts';
 import type { Tombstone } from '../notes/state/commands.ts';
-import { isTombstone, tombstoneFor } from '../notes/tombstones.ts';
+import { ERASED_WITH_ALL, isTombstone, tombstoneFor } from '../notes/tombstones.ts';
 import type { Tracer } from '../trace.ts';
 import { checkMayFilter, isNarrowed, MAX_FOUND, MIN_WALK_MS, type RemovalRequest } from './bulk-removal.ts';
 import type { EarlierCopies } from './earlier-copies.ts';
 
 /** A tombstone has up to 1 KiB. */
 const TOMBSTONES_PER_ENTRY = 256;
+const IN_JOURNAL = -1;
 
 interface Parts extends EventParts {
   readonly commands: PendingCommands;
@@ -39,6 +45,7 @@ interface Parts extends EventParts {
   readonly states: JobStates;
   readonly tracer: Tracer;
   copiesOf(group: string): EarlierCopies;
+  packResults(): Promise<void>;
 }
 
 /** What one request removes. */
@@ -47,10 +54,23 @@ interface Erasure {
   readonly topic: TopicState;
   readonly places: EarlierCopies;
   readonly tombstones: Tombstone[];
+  /** One of the jobs has a tombstone, perhaps from an earlier request that has failed before it was packed. */
+  needsPacking: boolean;
 }
 
-/** A job whose end is forgotten has most likely finished, and can never run again. */
-export const mayHaveFinished = (state: State): boolean => state.state === 'finished' || isForgotten(state);
+interface EndedJob extends Candidate {
+  readonly offset: number;
+}
+
+/** Some jobs, and the place at which the walk goes on behind them. */
+interface Stretch {
+  readonly jobs: readonly EndedJob[];
+  readonly next: ListPlace;
+}
+
+/** The job has ended for good, and is no dead letter. One whose end is forgotten has most likely finished. */
+export const isErasable = (found: State): boolean =>
+  found.state === 'finished' || found.state === 'expired' || found.reason === SKIPPED.reason || isForgotten(found);
 
 export class FinishedRemoval {
   readonly #parts: Parts;
@@ -83,15 +103,24 @@ export class FinishedRemoval {
     request: RemovalRequest,
     endMs: number,
   ): Promise<ResponseBody<'jobRemoveAll'>> {
+    const { commands, ends, entries } = this.#parts;
+    const { group, topic } = scope;
     checkMayFilter(session, scope, request);
-    const erasure = this.#begin(scope.group, scope.topic);
-    const found = await this.#parts.entries.steadily(
+    const erasure = this.#begin(group, topic);
+
+    if (request.after.length === 0 && !request.isTrial && !isNarrowed(request)) {
+      await commands.commit({ type: 'resultsEraseAll', group, topicId: topic.id });
+      ends.forgetResults();
+    }
+
+    const found = await entries.steadily(
       () => this.#find(scope, request, erasure, endMs),
       () => false,
     );
 
     if (!request.isTrial) await this.#erase(session, erasure);
-    return { ...found, running: 0 };
+    const hasUnsearchedJobs = isNarrowed(request) && hasDeletedMessages(topic);
+    return { ...found, running: 0, ...(hasUnsearchedJobs && { hasUnsearchedJobs }) };
   }
 
   #begin(group: string, topic: TopicState): Erasure {
@@ -100,10 +129,10 @@ export class FinishedRemoval {
       const cause = `broker group ${brokerName} cannot remove finished jobs yet`;
       throw new LedgerError('FEATURE_LEVEL', `${cause}: run \`ledgermq cluster upgrade\``);
     }
-    return { group, topic, places: this.#parts.copiesOf(group), tombstones: [] };
+    return { group, topic, places: this.#parts.copiesOf(group), tombstones: [], needsPacking: false };
   }
 
-  /** It passes at least one job, so every request makes progress. */
+  /** It passes at least one stretch, so every request makes progress. */
   async #find(
     scope: Scope,
     request: RemovalRequest,
@@ -116,51 +145,98 @@ export class FinishedRemoval {
     const untilMs = Math.max(endMs, clock.monotonicMs() + MIN_WALK_MS);
 
     let removed = 0;
-    for (const job of passedJobs(scope, request.after)) {
-      const isFinished = mayHaveFinished(this.#parts.states.inQueue(group, job.queue, job.offset));
-      const isWanted = isFinished && (!isNarrowed(request) || (await rows.passesFilters(job)));
-      if (isWanted) removed++;
+    for await (const { jobs, next } of stretchesOf(scope, request)) {
+      for (const job of jobs) {
+        if (!(await this.#isWanted(scope, request, rows, job))) continue;
+        removed++;
+        if (request.isTrial) continue;
 
-      if (isWanted && !request.isTrial) {
         erasure.places.addPlace([topic.id, job.queue.queueId, job.offset]);
+        if (isDeleted(job)) continue;
         await erasure.places.add(job);
         const id = state.notes.isMarked(group, topic.id) ? await rows.idOf(job) : null;
         if (id !== null) await this.#addResult(erasure, id);
       }
 
-      if (removed === MAX_FOUND || clock.monotonicMs() >= untilMs) return { removed, next: job.place };
+      if (removed >= MAX_FOUND || clock.monotonicMs() >= untilMs) return { removed, next };
       if (scheduler.shouldYield()) await scheduler.pause('request');
     }
     return { removed };
   }
 
-  async #addResult({ group, topic, tombstones }: Erasure, id: string): Promise<void> {
-    const json = await this.#parts.notes.newest(topic, group, id, 'result');
-    if (json !== undefined && !isTombstone(json)) tombstones.push([id, tombstoneFor(json)]);
+  async #isWanted({ group, topic }: Scope, request: RemovalRequest, rows: Rows, job: EndedJob): Promise<boolean> {
+    const { states, tracer } = this.#parts;
+    const found = states.inQueue(group, job.queue, job.offset);
+    if (isDeleted(job)) return !isNarrowed(request) && found.state !== 'removed';
+    if (!isErasable(found) || (isNarrowed(request) && !(await rows.passesFilters(job)))) return false;
+    if (found !== SKIPPED) return true;
+
+    // A job that has died also counts as skipped here. Only its other places tell whether it is a dead letter, or has
+    // run again.
+    const id = await rows.idOf(job);
+    if (id === null) return false;
+    const whole = await tracer.follow(topic, parseMessageId(id), [group], (trace) => states.of(group, trace));
+    return whole.state === 'expired' || whole.reason === SKIPPED.reason;
   }
 
-  async #erase(session: Session, { group, topic, places, tombstones: all }: Erasure): Promise<void> {
+  async #addResult(erasure: Erasure, id: string): Promise<void> {
+    const json = await this.#parts.notes.newest(erasure.topic, erasure.group, id, 'result');
+    if (json === undefined || json === ERASED_WITH_ALL) return;
+    erasure.needsPacking = true;
+    if (!isTombstone(json)) erasure.tombstones.push([id, tombstoneFor(json)]);
+  }
+
+  async #erase(session: Session, { group, topic, places, tombstones: all, needsPacking }: Erasure): Promise<void> {
     const { commands, ends } = this.#parts;
     while (all.length > 0) {
       const tombstones = all.splice(0, TOMBSTONES_PER_ENTRY);
       await commands.commit({ type: 'resultsErase', group, topicId: topic.id, tombstones });
       for (const [id, json] of tombstones) ends.finished(topic, group, id, json);
     }
+    if (needsPacking) await this.#parts.packResults();
     await places.remove(askedIn(session));
   }
 }
 
-/** The stored jobs that the group has reached. The place of each is where the walk goes on behind it. */
+const hasDeletedMessages = ({ queues }: TopicState): boolean =>
+  queues.some(({ messageCount, nextOffset }) => messageCount < nextOffset);
+
+const isDeleted = ({ queue, offset }: EndedJob): boolean => offset < queue.minOffset || queue.gaps.has(offset);
+
+/** The journal comes last, so that it also has the jobs whose messages a trim deletes during the walk. */
+async function* stretchesOf(scope: Scope, request: RemovalRequest): AsyncGenerator<Stretch> {
+  const { after } = request;
+  const isInJournal = after[0] === IN_JOURNAL;
+  if (!isInJournal) yield* passedJobs(scope, after);
+  if (!isNarrowed(request) && hasDeletedMessages(scope.topic))
+    yield* deletedJobs(scope, isInJournal ? after.slice(1) : []);
+}
+
+/** The stored jobs that the group has reached. */
 function* passedJobs(
   { context, group, topic }: Scope,
   [firstQueueId = 0, firstOffset = 0, firstEnd = Number.POSITIVE_INFINITY]: ListPlace,
-): Generator<Candidate & { readonly offset: number }> {
+): Generator<Stretch> {
   for (const queue of topic.queues.slice(firstQueueId)) {
     const { gaps, queueId } = queue;
     const [from, to] = queueId === firstQueueId ? [firstOffset, firstEnd] : [0, Number.POSITIVE_INFINITY];
     const end = Math.min(to, reachedIn(context.state, group, queue));
 
     for (let offset = gaps.skip(Math.max(from, queue.minOffset)); offset < end; offset = gaps.skip(offset + 1))
-      yield { place: [queueId, offset + 1, end], queue, offset };
+      yield { jobs: [{ place: [], queue, offset }], next: [queueId, offset + 1, end] };
+  }
+}
+
+/** The jobs whose ends the journal has, and whose messages retention has deleted. */
+async function* deletedJobs(
+  { context: { state }, journal, topic }: Scope,
+  [toMs = state.logTimeMs, ...after]: ListPlace,
+): AsyncGenerator<Stretch> {
+  for await (const { facts, upTo } of journal.since(after[0] ?? 0, toMs)) {
+    if (comparePlaces(upTo, after) <= 0) continue;
+    const jobs = facts
+      .filter(({ type }) => type === 'finished' || type === 'skipped')
+      .map(({ queueId, offset }) => ({ place: [], queue: topic.queues[queueId] as QueueState, offset }));
+    yield { jobs: jobs.filter(isDeleted), next: [IN_JOURNAL, toMs, ...upTo] };
   }
 }
