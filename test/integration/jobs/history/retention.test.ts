@@ -97,3 +97,18 @@ describe('after the trim of its message', () => {
     expect((await jobs.state(removed))?.state).toBe('removed');
   });
 });
+
+scenario('dead letters with long stacks do not stop retention', async (scene) => {
+  const { jobs, run, passHours } = scene;
+  const added = await jobs.addMany(Array.from({ length: 1_024 }, (_, n) => ({ body: `${n}` })));
+  await run((job) => {
+    const stack = `Error${'\n    at größe (/app/mail.js:1:1)'.repeat(200)}`;
+    throw Object.assign(new NonRetryableError(`job ${job.text()} ${'x'.repeat(500)}`), { stack });
+  });
+  expect((await jobs.state(added.at(-1) as never))?.state).toBe('deadLetter');
+
+  await passHours(70);
+  await passNextTrim(scene);
+  const death = (await jobs.history(added[7] as never))?.events.at(-1);
+  expect(death).toMatchObject({ reason: expect.stringContaining('job 7 '), stack: expect.stringContaining('größe') });
+});
