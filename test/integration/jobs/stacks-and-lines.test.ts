@@ -152,6 +152,13 @@ describe('job.log()', () => {
     expect([(await mails.state(job))?.state, warnings]).toEqual(['finished', []]);
   });
 
+  scenario('stores a line that begins with a byte order mark', async ({ mails, linesOf, warnings }) => {
+    const job = await mails.add('ann');
+    await mails.work(({ log }) => log('\uFEFFname,address'));
+    await mails.idle();
+    expect([await linesOf(job), warnings]).toEqual([['name,address'], []]);
+  });
+
   scenario('drops the oldest of too many lines, and counts them', async ({ mails, linesOf }) => {
     const job = await mails.add('ann');
     await mails.work(({ log }) => {
