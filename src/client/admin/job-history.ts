@@ -90,13 +90,22 @@ export async function historyOf(
   if (parts.length === 0) return null;
 
   const runs = parts.flatMap(({ events }) => runsOf(events));
-  const events = runs.sort(([a], [b]) => a.timeMs - b.timeMs).flat();
+  const all = runs.sort(([a], [b]) => a.timeMs - b.timeMs).flat();
+  // Only the broker group of the last run knows of a removal.
+  const events = all.at(-1)?.type === 'removed' ? withoutTexts(all) : all;
+
   const hasBeginning = events[0]?.type === 'added' && events.length <= MAX_EVENTS;
   const mayLackRetry = failure !== undefined && events.some(({ type }) => type === 'deadLetter');
   return {
     events: events.slice(-MAX_EVENTS).map((event) => eventOf(event, parse)),
     isComplete: hasBeginning && !mayLackRetry && parts.every(({ isComplete }) => isComplete),
   };
+}
+
+function withoutTexts(events: readonly EventRow[]): EventRow[] {
+  return events
+    .filter(({ type }) => type !== 'log')
+    .map(({ reason: _reason, stack: _stack, json: _json, ...rest }) => rest);
 }
 
 type Run = [first: EventRow, ...rest: EventRow[]];

@@ -140,6 +140,32 @@ scenario(
   { brokerNames: ['a', 'b'] },
 );
 
+scenario(
+  'a removal hides the errors that another broker group has',
+  async ({ jobs, run, steps, admin, options, sleep }) => {
+    const job = await jobs.add('x');
+    await run((popped) => {
+      popped.log('mailing ann');
+      die();
+    });
+    await topicsOf(openCore(options, 'test')).move('T', 'b');
+    await sleep(5_000);
+    await admin.deadLetters('T').replayAll();
+    await jobs.remove(job);
+
+    expect(await steps(job)).toEqual(['added', 'started 1', 'deadLetter 1', 'retried', 'removed']);
+    expect(JSON.stringify(await jobs.history(job))).not.toMatch(/ann|closed/);
+  },
+  { brokerNames: ['a', 'b'] },
+);
+
+scenario('a tag that no answer can carry does not stop the events of its queue', async ({ jobs, run }) => {
+  const { next: cursor } = await jobs.events();
+  for (const tag of ['mail', 'x'.repeat(5_000)]) await jobs.add('x', { tag });
+  await run();
+  expect((await jobs.events({ cursor, types: ['finished'] })).events).toHaveLength(2);
+});
+
 scenario('brokers that keep no histories are named', async ({ jobs }) => {
   const job = await jobs.add('x');
   using _ = vi.spyOn(JobService.prototype, 'history').mockRejectedValue(new LedgerError('UNKNOWN_OPERATION'));

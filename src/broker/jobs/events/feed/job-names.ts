@@ -3,6 +3,7 @@ import { formatMessageId } from '../../../../protocol/message-id.ts';
 import { Property } from '../../../../protocol/properties.ts';
 import { DEFAULT_BATCH_LIMITS } from '../../../../protocol/record-batch.ts';
 import { BatchReader } from '../../../../protocol/record-batch-reader.ts';
+import { MAX_TEXT } from '../../../../protocol/schema.ts';
 import type { QueueState } from '../../../topics/state/topics.ts';
 import { Locator } from '../../lists/candidates.ts';
 import type { Fact, JournalReader } from '../journal-reader.ts';
@@ -94,7 +95,14 @@ function batchOf(position: number, entry: Uint8Array): Batch {
 function nameAt({ messages }: Batch, index: number): JobName {
   const msgId = messages.messageId(index);
   if (!messages.hasValidProperties(index)) return { msgId };
-  return { msgId, tag: messages.tag(index), onlyGroup: messages.property(index, Property.onlyGroup) };
+
+  // A client refuses a page with a text that is too long or begins with a byte order mark, and could never pass it.
+  const tag = messages
+    .tag(index)
+    ?.slice(0, MAX_TEXT)
+    .toWellFormed()
+    .replace(/^\uFEFF+/, '');
+  return { msgId, tag, onlyGroup: messages.property(index, Property.onlyGroup) };
 }
 
 function idIn(ids: readonly TakenIds[], { queueId }: QueueState, wanted: number): string | null {
