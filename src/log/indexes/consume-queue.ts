@@ -45,6 +45,8 @@ export class StoredConsumeQueue implements ConsumeQueue {
   #lastPosition = -1;
   /** First offset that the units cover. Only restore() uses it. */
   #firstOffset = 0;
+  /** The highest minOffset that restore() has got. */
+  #restoredMinOffset = 0;
   /**
    * Position of a unit in the first half of the newest file. While the log begins before it, a trim need not read that
    * file.
@@ -145,15 +147,20 @@ export class StoredConsumeQueue implements ConsumeQueue {
   restore(minOffset: number, nextOffset: number): boolean {
     this.minOffset = minOffset;
 
-    if (minOffset === nextOffset || this.#isEmpty) {
+    // Recovery tries the newest snapshot first. An older one still counts the units that a later trim has deleted, but
+    // does not need them, because the replay repeats that trim.
+    this.#restoredMinOffset = Math.max(this.#restoredMinOffset, minOffset);
+    const neededFrom = Math.min(this.#restoredMinOffset, nextOffset);
+
+    if (neededFrom === nextOffset || this.#isEmpty) {
       // An empty range needs no units; units that end at another offset are dropped. Without units the next offset is
       // that of the state.
       if (!this.#isEmpty && this.nextOffset !== nextOffset) this.#owner.clear(this);
       this.nextOffset = nextOffset;
-      return minOffset === nextOffset;
+      return neededFrom === nextOffset;
     }
 
-    return this.#firstOffset <= minOffset && this.nextOffset === nextOffset;
+    return this.#firstOffset <= neededFrom && this.nextOffset === nextOffset;
   }
 
   readUnits(fromOffset: number, maxUnits: number, into: UnitBatch, readsAhead = false): number | Promise<number> {

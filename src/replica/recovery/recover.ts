@@ -372,11 +372,11 @@ async function restoreState(
 
     const { position } = found.meta;
     await derived.truncateFrom(position);
-    // The log may start behind the start in the state: it was trimmed, or replaced by a peer's snapshot, after the
-    // state was saved.
     const isRestored = stateMachine.restore(found.state);
-    const isWhole = isRestored && derived.covers(Math.max(stateMachine.startPosition(), startPosition), position);
-    if (isWhole) return found.meta;
+    // The log may start behind the start in the state: it was trimmed, or replaced by a peer's snapshot, after the
+    // state was saved. The files are asked about each snapshot, because they may limit the replay by the newest one.
+    const isCovered = derived.covers(Math.max(stateMachine.startPosition(), startPosition), position);
+    if (isRestored && isCovered) return found.meta;
 
     if (position === startPosition) {
       // Entries before the log's start cannot be replayed, and are not needed. Remove them from the derived files.

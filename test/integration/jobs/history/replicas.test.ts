@@ -103,6 +103,21 @@ describe('at the feature level of 0.8.0', () => {
   );
 
   scenario(
+    'a first start that is interrupted does not make the next one read the whole log',
+    async (scene) => {
+      const all = await twoJobs(scene);
+
+      // The process ends when recovery has truncated the files, and before it has replayed anything.
+      vi.spyOn(DerivedStores.prototype, 'dropUnclaimed').mockReturnValueOnce(new Promise(() => {}));
+      await restartWith(scene, removeJournal);
+      await scene.restart();
+      expect((await historiesOf(scene, all)).map(summaryOf)).toEqual(FROM_LAST_SEGMENT);
+    },
+    // Just enough for the segment before the newest snapshot, which counts with its full size.
+    { serverOptions: { ...setup.serverOptions, firstJournalBytes: 16 * 1024 * 1024 + 8_192 } },
+  );
+
+  scenario(
     'the run of a release without a journal leaves no hole',
     async (scene) => {
       const { jobs, run, restart } = scene;

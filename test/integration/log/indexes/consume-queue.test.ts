@@ -283,6 +283,30 @@ describe('ConsumeQueue', () => {
     expect(damage).toEqual([`${TOPIC}/0`]);
   });
 
+  test.each([
+    ['some', 180],
+    ['all', 100],
+  ])('an older snapshot can be restored after a trim has deleted %s of its units', async (_, older) => {
+    const { open } = setup();
+    const log = makeLog(201);
+    const [start, middle, end] = [log[150], log[older], log[200]] as [Entry, Entry, Entry];
+    const store = await open();
+    apply(store, log.slice(0, 200));
+    await store.flush(end.position);
+    await store.trimBefore(start.position);
+
+    const again = await open();
+    const queue = again.queue(TOPIC, 1, 0);
+    expect(queue.restore(0, end.baseOffset)).toBe(false);
+    expect(queue.restore(start.baseOffset, end.baseOffset)).toBe(true);
+    await again.truncateFrom(middle.position);
+    expect(queue.restore(0, middle.baseOffset)).toBe(true);
+
+    apply(again, log.slice(older, 200));
+    await again.flush(end.position);
+    expect(await readAll((await open()).queue(TOPIC, 1, 0), start.baseOffset)).toEqual(log.slice(150, 200));
+  });
+
   test('a sector that cannot be read is damage like any other: the queue is rebuilt', async () => {
     const { open, root, damage } = setup();
     const log = makeLog(200);
