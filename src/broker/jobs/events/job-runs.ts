@@ -17,7 +17,7 @@ interface Place extends Pick<Sighting, 'queue' | 'offset' | 'expiresAtMs'> {
   readonly sighting?: Sighting;
 }
 
-/** The way of a job from being stored to an end. Each retry of its dead letter stores it again, for a further run. */
+/** A job's events at one offset, from being stored to an end. A retry of its dead letter stores it for a further run. */
 export interface Run extends Place, Facts {
   /** When it has begun, as far as that is known. */
   readonly sinceMs: number;

@@ -31,7 +31,7 @@ export class LongAttempts {
     this.#reader = reader;
   }
 
-  /** @returns what the proposal of a renewal needs to repeat the ids; mostly it need not */
+  /** @returns the envelope with the ids for the proposal of a renewal; undefined if this renewal need not repeat them */
   askedFor({ group, topicId, queueId, checkpoint: id }: CommandOf<'popRenew'>): Asked | undefined {
     const { pop, segments, topics } = this.#context.state;
     const queue = topics.queue(topicId, queueId);

@@ -55,7 +55,7 @@ export interface JournalItem {
 /** A consumer group in a topic. */
 export class Owner {
   readonly bytes: Uint8Array = new Uint8Array(OWNER_BYTES);
-  /** Also the chain of its marks. */
+  /** Enters the hashes of all its chains, and is itself the hash of the chain of its marks. */
   readonly hash: number;
   markedPeriod = -1;
 
@@ -65,12 +65,12 @@ export class Owner {
     this.hash = (readU32(this.bytes, Field.group) ^ Math.imul(topicId, 0x9e3779b1)) >>> 0;
   }
 
-  /** Has all events of a job and its neighbours, apart from those of the chains below. */
+  /** The chain with the events of a block of jobs, except their lines, their progress and resets. */
   blockChain(queueId: number, offset: number): number {
     return this.#chain(Chain.block, queueId, Math.floor(offset / BLOCK));
   }
 
-  /** Each job has its own, so that a handler with many lines does not slow down the histories of its neighbours. */
+  /** Each job has its own chain of lines, so that a talkative handler does not slow down the histories of other jobs. */
   lineChain(queueId: number, offset: number): number {
     return this.#chain(Chain.lines, queueId, offset);
   }
@@ -80,7 +80,10 @@ export class Owner {
     return this.#chain(Chain.resets, queueId, 0);
   }
 
-  /** No read follows these. Each entry has its own, because a long chain would slow down the others in its slot. */
+  /**
+   * Progress is only read in the order of the log, but every item needs a hash. Each entry gets another one, because a
+   * long chain would slow down the other chains in its slot of the hash table.
+   */
   progressChain(position: number): number {
     return this.#chain(Chain.progress, 0, position);
   }
@@ -181,7 +184,7 @@ export class JobJournal {
       if (!checkpoint.isAcked(offset)) this.add(type, place, offset, checkpoint);
   }
 
-  /** A delayed job has no offset yet. The position of its batch stands for that, and its index there for the queue. */
+  /** A delayed job has no place yet. Its item has the batch's position as the offset, and the job's index as the queue. */
   addDelayed(type: 'hastened' | 'removed', topicId: number, position: number, messageIndex: number): void {
     this.add(type, { group: EVERY_GROUP, topicId, queueId: messageIndex }, position);
   }
