@@ -24,7 +24,7 @@ export interface JobEvent {
   readonly type: EventRow['type'];
   /** By the brokers' clock. */
   readonly timeMs: number;
-  /** Only among the events of a queue, where all but `reset` have it. */
+  /** Only among the events of a queue. `reset` has none; `removed` and `hastened` may lack that of a deleted job. */
   readonly msgId?: string;
   /** Only among the events of a queue. */
   readonly tag?: string;

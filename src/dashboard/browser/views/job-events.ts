@@ -22,7 +22,10 @@ const columnsOf = (group: string): readonly Column<QueueEventRow>[] => [
   {
     id: 'job',
     title: 'Job',
-    cell: ({ msgId }) => (msgId === null ? 'all' : h('bdi', null, h(JobLink, { group, job: { msgId, keys: [] } }))),
+    cell: ({ type, msgId }) => {
+      if (msgId === null) return type === 'reset' ? 'all' : 'deleted';
+      return h('bdi', null, h(JobLink, { group, job: { msgId, keys: [] } }));
+    },
   },
   { id: 'timeMs', title: h(TimeTitle, { text: 'Time' }), cell: ({ timeMs }) => h(Time, { ms: timeMs }) },
   { id: 'type', title: 'Event', cell: typeCell },
