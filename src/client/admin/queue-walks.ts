@@ -41,7 +41,7 @@ export class QueueWalks {
       const request = { ...this.#selection, ...places, isFurtherWalk };
       const { body, isRepeated } = await this.#port
         .askLeader(brokerName, Op.jobRevokeAll, request)
-        .catch(needingUpgrade(brokerName, 'remove running jobs in bulk'));
+        .catch((error: unknown) => explainOldBroker(brokerName, error));
       const { removed, matched, isDone, ...next } = body;
       this.#onStep(removed, isRepeated === true);
       isQuiet &&= matched === 0;
@@ -55,9 +55,8 @@ export class QueueWalks {
 }
 
 /** A broker of an older release has refused the request, and so has changed nothing. */
-function needingUpgrade(brokerName: string, action: string): (error: unknown) => never {
-  return (error) => {
-    if (!(error instanceof LedgerError) || error.code !== 'UNKNOWN_OPERATION') throw error;
-    throw new LedgerError('FEATURE_LEVEL', `broker group ${brokerName} cannot ${action}: upgrade its brokers`);
-  };
+function explainOldBroker(brokerName: string, error: unknown): never {
+  if (!(error instanceof LedgerError) || error.code !== 'UNKNOWN_OPERATION') throw error;
+  const cause = `broker group ${brokerName} cannot remove running jobs in bulk`;
+  throw new LedgerError('FEATURE_LEVEL', `${cause}: upgrade its brokers`);
 }

@@ -38,7 +38,7 @@ interface Found {
   last: Candidate | null;
 }
 
-/** The jobs of a removal, as its workers are told. */
+/** The fields of a request by which workers recognise the jobs that it may have removed. */
 export const subjectOf = ({ group, topic, key }: Request): { group: string; topic: string; key?: string } => ({
   group,
   topic,
@@ -82,7 +82,7 @@ export class ForcedRemoval {
     return { removed, matched, from: reached.with(last.queue.queueId, (last.offset as number) + 1), to, isDone: false };
   }
 
-  /** It passes at least one job, so every request makes progress. */
+  /** Looks at one job even if the time is over, so that every request makes progress. */
   async #find(
     scope: Scope,
     request: Request,
@@ -102,8 +102,10 @@ export class ForcedRemoval {
       const counts = mayRun || request.isFurtherWalk;
       if (counts && (!isNarrowed(request) || (await rows.passesFilters(job)))) {
         found.matched++;
-        if (mayRun) found.unfinished.push(job);
-        if (mayRun) await copies.add(job);
+        if (mayRun) {
+          found.unfinished.push(job);
+          await copies.add(job);
+        }
       }
 
       if (found.unfinished.length === MAX_FOUND || clock.monotonicMs() >= untilMs) return { ...found, last: job };
@@ -113,18 +115,18 @@ export class ForcedRemoval {
   }
 }
 
-/** @param hasEnded also the jobs before the oldest unfinished one of each queue */
+/** @param includesEnded begins at `from`, and not at the oldest unfinished job of each queue */
 async function* jobsBetween(
   { context: { state }, group, topic }: Scope,
   from: readonly number[],
   to: readonly number[],
-  hasEnded: boolean,
+  includesEnded: boolean,
 ): AsyncGenerator<Candidate> {
   for (const queue of topic.queues) {
     const { queueId } = queue;
     const reached = reachedIn(state, group, queue);
     const oldest = Math.min(reached, state.pop.queue(group, topic.id, queueId)?.doneOffset() ?? reached);
-    const first = Math.max(from[queueId] ?? 0, queue.minOffset, hasEnded ? 0 : oldest);
+    const first = Math.max(from[queueId] ?? 0, queue.minOffset, includesEnded ? 0 : oldest);
     const end = Math.min(to[queueId] ?? 0, queue.nextOffset);
 
     for (let offset = queue.gaps.skip(first); offset < end; offset = queue.gaps.skip(offset + 1))
