@@ -37,7 +37,7 @@ export class UrgentJobs {
     this.#parts = parts;
   }
 
-  /** For jobs that are not stored yet. Their queues are unknown, so each must allow them. @throws as hasten() */
+  /** For jobs that are not stored yet. Their queues are unknown, so each must allow them. @throws LedgerError */
   checkNew(group: string, topic: TopicState, count: number): void {
     const { pop } = this.#parts.context.state;
     for (const queue of topic.queues) {
@@ -70,10 +70,10 @@ export class UrgentJobs {
 
   /**
    * Call it if refusalOf() has no objection.
-   * @returns false if the job no longer waits
-   * @throws LedgerError TOO_MANY, and any error of a command
+   * @returns false if the job no longer waits; the refusal TOO_MANY if it has no room
+   * @throws LedgerError of a command
    */
-  async hasten(group: string, queue: QueueState, offset: number, asked: Asked): Promise<boolean> {
+  async hasten(group: string, queue: QueueState, offset: number, asked: Asked): Promise<boolean | LedgerError> {
     const { commands, context, pops } = this.#parts;
     const { topic } = queue;
     const command = { type: 'popHasten', ...placeOf(group, queue), offset } as const;
@@ -82,12 +82,14 @@ export class UrgentJobs {
       const { error, index } = await new Promise<{ error: ErrorCode | null; index: number }>((resolve) =>
         commands.propose(command, (error, _results, index) => resolve({ error, index }), [], asked),
       );
-      // With an index, the code comes from apply, which has moved the cursor.
+      // One command passes only a limited number of removed jobs. NOT_READY from apply, which has an index, says that
+      // the cursor has moved a part of the way.
       if (error === 'NOT_READY' && index > 0 && context.leadership.ready) continue;
 
       pops.receipts.hastened(topic.name, group);
       if (error === null || error === 'MESSAGE_NOT_FOUND') return error === null;
-      throw error === 'TOO_MANY' ? tooMany(topic) : refusalError(context, error, { topic: topic.name, group });
+      if (error === 'TOO_MANY') return tooMany(topic);
+      throw refusalError(context, error, { topic: topic.name, group });
     }
   }
 }

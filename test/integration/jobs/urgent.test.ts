@@ -111,6 +111,23 @@ test('the number of urgent jobs is bounded', async ({ onTestFinished }) => {
   });
 });
 
+test('postponed jobs start also beyond the limit on urgent ones', async ({ onTestFinished }) => {
+  const { maxUrgentJobs } = StateLimits;
+  Object.assign(StateLimits, { maxUrgentJobs: 2 });
+  onTestFinished(() => void Object.assign(StateLimits, { maxUrgentJobs }));
+
+  await simulate(8, ['a'], async (cluster) => {
+    const jobs = await created(cluster);
+    const added = await fill(jobs, 5);
+    const worker = await jobs.work((job) => job.giveBack(3_600_000));
+    await cluster.sleep(1_000);
+    await worker.close();
+
+    expect(await Promise.all(added.map((job) => jobs.runNow(job)))).toEqual(added.map(() => true));
+    expect(await drain(cluster, jobs)).toHaveLength(5);
+  });
+});
+
 test('a job stays urgent through changes of leader, also behind thousands of removed jobs', () =>
   simulate(
     6,
