@@ -1,7 +1,8 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import type { BrokerContext } from '../context.ts';
-import { KEYLESS, type KeyName } from '../pop/by-key/key.ts';
-import { keyNamesOf, readForKeys } from '../pop/by-key/key-hashes.ts';
+import { NO_KEY } from '../pop/by-key/key.ts';
+import { keyHashesOf, readForKeys } from '../pop/by-key/key-hashes.ts';
+import { OwnKeys } from '../pop/by-key/own-keys.ts';
 import { Phase } from '../pop/state/checkpoints.ts';
 import type { Reader } from '../pull/reader.ts';
 import type { QueueState } from '../topics/state/topics.ts';
@@ -22,24 +23,24 @@ export async function restingWith(
   offset: number,
 ): Promise<number[]> {
   const { replica, scheduler, state } = context;
-  if (state.controls.keyLimit(group, queue.topic) === undefined) return [];
+  const limit = state.controls.keyLimit(group, queue.topic);
+  if (limit === undefined) return [];
   const resting = new Set<number>();
   for (const checkpoint of state.pop.queue(group, queue.topic.id, queue.queueId)?.visibleAfter(replica.logTimeMs()) ??
     [])
     if (checkpoint.delivery.phase === Phase.resting) resting.add(checkpoint.firstLeft());
   if (resting.size === 0) return [];
-  const names = new Map<number, KeyName>();
+  const hashes = new Map<number, number>();
   let unread = [...Float64Array.from(new Set(resting).add(offset)).sort()].filter((each) => each >= queue.minOffset);
   while (unread[0] !== undefined) {
     const read = await readForKeys(reader, queue, unread.slice(0, PER_READ));
     if (read === null || read.nextOffset <= unread[0])
       throw new LedgerError('NOT_READY', 'the keys of the jobs cannot be read yet; try again');
-    const nameOf = keyNamesOf(read);
-    for (const each of unread.slice(0, PER_READ)) if (each < read.nextOffset) names.set(each, nameOf(each));
-    unread = unread.filter((each) => !names.has(each));
+    const hashOf = keyHashesOf(read, OwnKeys.of(limit));
+    for (const each of unread.slice(0, PER_READ)) if (each < read.nextOffset) hashes.set(each, hashOf(each));
+    unread = unread.filter((each) => !hashes.has(each));
     if (scheduler.shouldYield()) await scheduler.pause('request');
   }
-  const wanted = names.get(offset) ?? KEYLESS;
-  const isSame = ({ hash, text }: KeyName = KEYLESS): boolean => hash === wanted.hash && text === wanted.text;
-  return wanted === KEYLESS ? [] : [...resting].filter((each) => isSame(names.get(each)));
+  const hash = hashes.get(offset) ?? NO_KEY;
+  return hash === NO_KEY ? [] : [...resting].filter((each) => hashes.get(each) === hash);
 }

@@ -29,8 +29,8 @@ interface Counted {
 }
 
 /**
- * Lists the ordering keys with the most unfinished messages. The index lacks the text of long keys, so each key is read
- * from its oldest message.
+ * Lists the ordering keys with the most unfinished messages. The index has only hashes, so each key is read from its
+ * oldest message.
  */
 export class BusiestKeys {
   readonly #context: BrokerContext;

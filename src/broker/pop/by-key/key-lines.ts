@@ -9,7 +9,7 @@ const NEXT = 3;
 
 /** The waiting messages of one key, in the order of their offsets. */
 export class KeyLine {
-  /** Or another number, if a different key has that hash (key-table.ts). */
+  /** Or another id, if a listed key has the same hash (own-keys.ts). */
   readonly hash: number;
   /** Infinity if the line is empty. */
   head: number = END;
