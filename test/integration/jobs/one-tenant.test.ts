@@ -2,11 +2,15 @@ import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
 import type { JobQueue } from '../../../src/client/jobs/job-queue.ts';
 import type { AddedJob } from '../../../src/client/results/types.ts';
+import type { LedgerError } from '../../../src/protocol/errors.ts';
 import { MAX_OWN_LIMITS } from '../../../src/protocol/operations/group-controls.ts';
+import { Prng } from '../../sim/prng.ts';
 import { type Cluster, hostOf, simulate } from './cluster.ts';
 import { inLab, range } from './moves/lab.ts';
 
 const FOR_EVER_MS = 3_600_000;
+/** Two keys with the same hash. */
+const TWINS = ['t-19d0f199-4a48', 't-aec7d6ac-1c28'] as const;
 const BAD = { code: 'BAD_REQUEST' };
 
 async function created(cluster: Cluster, options = {}): Promise<JobQueue> {
@@ -64,20 +68,19 @@ test('a key gets a slower rate than all others, or none', () =>
 
 test('the pause of a key does not stop a stranger with the same hash', () =>
   simulate(3, ['a'], async (cluster) => {
-    const twins = ['t-19d0f199-4a48', 't-aec7d6ac-1c28'] as const;
-    const [unpaid, stranger] = twins;
+    const [unpaid, stranger] = TWINS;
     expect(crc32(unpaid) >>> 2).toBe(crc32(stranger) >>> 2);
 
     const jobs = await created(cluster, { queues: 1 });
     await jobs.fair({ concurrency: 1 });
-    await fill(jobs, twins, 4);
+    await fill(jobs, TWINS, 4);
     const begun = await counting(cluster, jobs, 1_000);
     await cluster.sleep(500);
     await jobs.pause({ orderingKey: unpaid });
     await cluster.sleep(10_000);
     expect(begun).toEqual({ [unpaid]: 1, [stranger]: 4 });
 
-    // The first key gives up its number while the second still has jobs.
+    // The pause passes from one of the keys to the other, while both have jobs.
     await jobs.pause({ orderingKey: stranger });
     await fill(jobs, [stranger], 1);
     await jobs.resume({ orderingKey: unpaid });
@@ -173,7 +176,89 @@ test('a call that would have no effect, or too much, is refused', () =>
     await expect(jobs.fair({ orderingKey: 'a', messages: 1, perMs: 86_400_000 })).rejects.toMatchObject(BAD);
     await expect(jobs.limit({ perKey: { concurrency: 3 } })).rejects.toMatchObject(BAD);
 
-    await jobs.work(() => {}, { ordered: true });
+    const inOrder = cluster.client().jobs('in-order');
+    await inOrder.create();
+    await inOrder.work(() => {}, { ordered: true });
+    await inOrder.fair();
     await cluster.sleep(500);
-    await expect(jobs.pause({ orderingKey: 'a' })).rejects.toMatchObject({ code: 'GROUP_MODE_CONFLICT' });
+    await expect(inOrder.pause({ orderingKey: 'a' })).rejects.toMatchObject({ code: 'GROUP_MODE_CONFLICT' });
+  }));
+
+test('a worker that asks for first in, first out later is refused, and the other workers go on', () =>
+  simulate(6, ['a'], async (cluster) => {
+    const jobs = await created(cluster, { queues: 1 });
+    await jobs.fair();
+    await jobs.pause({ orderingKey: 'unpaid' });
+    await fill(jobs, ['unpaid', 'paying'], 2);
+
+    const seen = new Set<unknown>();
+    const onError = (error: unknown): void => void seen.add((error as LedgerError).code);
+    await jobs.work((job) => void seen.add(job.orderingKey), { ordered: true, onError });
+    await cluster.sleep(2_000);
+    const begun = await counting(cluster, cluster.client().jobs('documents'));
+    await cluster.sleep(2_000);
+    expect([[...seen], begun]).toEqual([['GROUP_MODE_CONFLICT'], { paying: 2 }]);
+  }));
+
+test('fairness does not end while a key is paused', () =>
+  simulate(7, ['a'], async (cluster) => {
+    const jobs = await created(cluster);
+    await jobs.fair();
+    await jobs.pause({ orderingKey: 'unpaid' });
+    await expect(jobs.fair(false)).rejects.toThrow(/resume/);
+    await expect(jobs.limit({ concurrency: 5, fair: false })).rejects.toThrow(/resume/);
+
+    await jobs.resume({ orderingKey: 'unpaid' });
+    await jobs.fair(false);
+  }));
+
+test.for(range(3))('keys with one hash keep their order while their pauses begin and end: seed %i', (seed) =>
+  simulate(seed, ['a'], async (cluster) => {
+    const prng = new Prng(seed);
+    const keys = [...TWINS, 'other'];
+    const jobs = await created(cluster, { queues: 1 });
+    await jobs.fair();
+    await jobs.addMany(range(150).map((n) => ({ body: `${n}`, orderingKey: keys[n % 3] as string })));
+
+    const running = new Set<unknown>();
+    const finished = new Map<string | undefined, number[]>();
+    let overlaps = 0;
+    await jobs.work(
+      async (job) => {
+        if (running.has(job.orderingKey)) overlaps++;
+        running.add(job.orderingKey);
+        await cluster.sleep(prng.pick([0, 5, 120]));
+        running.delete(job.orderingKey);
+        if (prng.chance(0.1)) return job.giveBack(100);
+        finished.getOrInsert(job.orderingKey, []).push(Number(job.text()));
+      },
+      { concurrency: 4, ordered: 'key' },
+    );
+    for (const _ of range(60)) {
+      await jobs[prng.pick(['pause', 'resume'] as const)]({ orderingKey: prng.pick(keys) });
+      await cluster.sleep(prng.pick([0, 3, 80]));
+    }
+    for (const orderingKey of keys) await jobs.resume({ orderingKey });
+    await jobs.idle({ timeoutMs: 600_000 });
+
+    expect(overlaps).toBe(0);
+    for (const [at, key] of keys.entries()) expect(finished.get(key)).toEqual(range(50).map((n) => 3 * n + at));
+  }),
+);
+
+test('the leader decodes no key in a queue without own limits, and finds a stranger behind thousands of jobs', () =>
+  simulate(8, ['a'], async (cluster) => {
+    const [unpaid, stranger] = TWINS;
+    const jobs = await created(cluster, { queues: 1 });
+    await jobs.fair({ concurrency: 1 });
+    await fill(jobs, [unpaid], 4_500);
+    await fill(jobs, [stranger], 1);
+    const begun = await counting(cluster, jobs, FOR_EVER_MS);
+    await cluster.sleep(1_000);
+    // Only a comparison of their texts would tell the two keys apart.
+    expect(begun).toEqual({ [unpaid]: 1 });
+
+    await jobs.pause({ orderingKey: unpaid });
+    await cluster.sleep(1_000);
+    expect(begun).toEqual({ [unpaid]: 1, [stranger]: 1 });
   }));

@@ -716,6 +716,13 @@ describe('requests', () => {
     ]);
   });
 
+  test("RocketMQ's clients in a FIFO topic get no job of a paused key, and one job of each other key", async () => {
+    const broker = new FairBroker().fair().store('aabbcc');
+    broker.ask(broker.worker, Op.groupKeyLimit, { ...PLACE, orderingKey: 'a', isPaused: true });
+    const jobs = await broker.takeAll({ ordered: true, consumer: { kind: 'push', id: 'client' } });
+    expect(keysOf(jobs)).toBe('bc');
+  });
+
   test('the busiest keys are listed with their counts, their age, and what holds them', async () => {
     const broker = new FairBroker(2).store('aaaaa-').store('bbb', 1);
     broker.fail(await broker.take(1, { queueId: 0 }));
