@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict';
-import type { NewJob } from '../../../src/index.ts';
+import type { LedgerError, NewJob } from '../../../src/index.ts';
 import { describeJob } from '../account.ts';
 import { assertNone } from '../audits.ts';
 import type { Feature } from '../feature.ts';
+import type { Stage } from '../stage.ts';
 
 const PAGES = 12;
 const PAGE_MS = 300;
@@ -12,6 +13,18 @@ const ABORT_MS = 500;
 /** The job that splits a document has the jobs of its pages, which the account knows already. */
 interface Part {
   readonly pages?: readonly NewJob<object>[];
+}
+
+/** @returns false if an incident has kept a worker from confirming that its handlers can add no more */
+async function cancel(stage: Stage, key: string): Promise<boolean> {
+  const beganMs = stage.application.setup.nowMs();
+  try {
+    await stage.operate((queue) => queue.removeAll({ key, force: true }));
+    return true;
+  } catch (error) {
+    if ((error as LedgerError).code === 'JOB_RUNNING' && stage.application.wasDisturbedSince(beganMs)) return false;
+    throw error;
+  }
 }
 
 export const cancelling: Feature<Part> = {
@@ -32,7 +45,10 @@ export const cancelling: Feature<Part> = {
     await application.sleep(stage.random.between(0, PAGES * PAGE_MS));
 
     const beganMs = application.setup.nowMs();
-    await stage.operate((queue) => queue.removeAll({ key, force: true }));
+    await application.until(
+      () => `the removal of ${key}`,
+      () => cancel(stage, key),
+    );
     const isOver = (): boolean => jobs.every(({ runs }) => runs.every(({ outcome }) => outcome !== null));
     await application.sleep(ABORT_MS);
     application.account.update();
