@@ -1,4 +1,13 @@
-import type { AddedJob, AddOptions, JobQueue, JobRef, JobState, KeepResult, NewJob } from '../../src/index.ts';
+import type {
+  AddedJob,
+  AddOptions,
+  JobQueue,
+  JobRef,
+  JobState,
+  KeepResult,
+  LedgerError,
+  NewJob,
+} from '../../src/index.ts';
 import type { Prng } from '../sim/prng.ts';
 import { describeJob, type Job } from './account.ts';
 import type { Application } from './application.ts';
@@ -98,6 +107,22 @@ export class Stage<Data extends object = object> {
   /** Makes a call as the operator, and repeats it as Application.repeat() does. */
   operate<T>(call: (queue: JobQueue, isRepeated: boolean) => Promise<T>): Promise<T> {
     return this.application.repeat((isRepeated) => call(this.#operator, isRepeated));
+  }
+
+  /** Like operate(), for a call that an incident can also make fail with this refusal, which asks for a repetition. */
+  async operateDespite(code: LedgerError['code'], call: (queue: JobQueue) => Promise<unknown>): Promise<void> {
+    const { application } = this;
+    const isAccepted = async (): Promise<boolean> => {
+      const beganMs = application.setup.nowMs();
+      try {
+        await this.operate(call);
+        return true;
+      } catch (error) {
+        if ((error as LedgerError).code === code && application.wasDisturbedSince(beganMs)) return false;
+        throw error;
+      }
+    };
+    await application.until(() => `the end of ${code}`, isAccepted);
   }
 
   /** Waits for the job, through any incident. */

@@ -1,9 +1,8 @@
 import assert from 'node:assert/strict';
-import type { LedgerError, NewJob } from '../../../src/index.ts';
+import type { NewJob } from '../../../src/index.ts';
 import { describeJob } from '../account.ts';
 import { assertNone } from '../audits.ts';
 import type { Feature } from '../feature.ts';
-import type { Stage } from '../stage.ts';
 
 const PAGES = 12;
 const PAGE_MS = 300;
@@ -13,18 +12,6 @@ const ABORT_MS = 500;
 /** The job that splits a document has the jobs of its pages, which the account knows already. */
 interface Part {
   readonly pages?: readonly NewJob<object>[];
-}
-
-/** @returns false if an incident has kept a worker from confirming that its handlers can add no more */
-async function cancel(stage: Stage, key: string): Promise<boolean> {
-  const beganMs = stage.application.setup.nowMs();
-  try {
-    await stage.operate((queue) => queue.removeAll({ key, force: true }));
-    return true;
-  } catch (error) {
-    if ((error as LedgerError).code === 'JOB_RUNNING' && stage.application.wasDisturbedSince(beganMs)) return false;
-    throw error;
-  }
 }
 
 export const cancelling: Feature<Part> = {
@@ -45,10 +32,8 @@ export const cancelling: Feature<Part> = {
     await application.sleep(stage.random.between(0, PAGES * PAGE_MS));
 
     const beganMs = application.setup.nowMs();
-    await application.until(
-      () => `the removal of ${key}`,
-      () => cancel(stage, key),
-    );
+    // A worker that is cut off cannot confirm that its handlers add no more.
+    await stage.operateDespite('JOB_RUNNING', (queue) => queue.removeAll({ key, force: true }));
     const isOver = (): boolean => jobs.every(({ runs }) => runs.every(({ outcome }) => outcome !== null));
     await application.sleep(ABORT_MS);
     application.account.update();

@@ -4,6 +4,7 @@ import type { JobQueue } from '../../../src/client/jobs/job-queue.ts';
 import type { AddedJob } from '../../../src/client/results/types.ts';
 import type { LedgerError } from '../../../src/protocol/errors.ts';
 import { MAX_OWN_LIMITS } from '../../../src/protocol/operations/group-controls.ts';
+import { Op } from '../../../src/protocol/operations.ts';
 import { Prng } from '../../sim/prng.ts';
 import { type Cluster, hostOf, simulate } from './cluster.ts';
 import { inLab, range } from './moves/lab.ts';
@@ -135,6 +136,17 @@ test('each broker group of a spread queue keeps the pauses of its keys', () =>
     expect(new Set((await fill(jobs, keys, 2)).map(({ brokerName }) => brokerName)).size).toBeGreaterThan(1);
     await lab.sleep(2_000);
     expect(begun).toEqual({ k0: 2 });
+  }));
+
+test('a pause names the cause if only some broker groups have the fairness, as in an interrupted move', () =>
+  inLab(async (lab) => {
+    const jobs = await lab.create('spread', ['a', 'b']);
+    await lab.port.ask('a', Op.groupFair, { group: 'spread', topic: 'spread', parts: 2, isFair: true, perKey: {} });
+
+    await expect(jobs.pause({ orderingKey: 'unpaid' })).rejects.toMatchObject({
+      code: 'GROUP_MODE_CONFLICT',
+      detail: expect.stringMatching(/broker group b: .*being moved.*in effect at a/),
+    });
   }));
 
 test.for([0, 5])('after a move, a paused and a slow key hold up no other; common concurrency %i', (concurrency) =>
