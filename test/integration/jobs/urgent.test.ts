@@ -93,6 +93,25 @@ test('jobs are stored in the order of their calls, although an urgent one asks f
     expect([first.offset, second?.offset, third.offset]).toEqual([0, 1, 2]);
   }));
 
+test.for([false, true])('an urgent job that has expired or is filtered out does not run; fair: %s', (isFair) =>
+  simulate(9, ['a'], async (cluster) => {
+    await created(cluster, { queues: 1 });
+    const jobs = cluster.client().jobs('documents', { group: 'picky', consumeFromWhere: 'first' });
+    await jobs.register();
+    if (isFair) await jobs.fair();
+    await jobs.addMany(range(6).map((n) => ({ body: `${n}`, tag: n % 2 === 0 ? 'wanted' : 'other' })));
+    const unwanted = [
+      await jobs.add('expired', { tag: 'wanted', ttlMs: 1_000, runNow: true }),
+      await jobs.add('filtered', { tag: 'other', runNow: true }),
+    ];
+    await jobs.add('urgent', { tag: 'wanted', runNow: true });
+    await cluster.sleep(2_000);
+
+    expect(await drain(cluster, jobs, { filter: 'wanted' })).toEqual(['urgent', '0', '2', '4']);
+    for (const job of unwanted) expect(await jobs.state(job)).not.toMatchObject({ state: 'finished' });
+  }),
+);
+
 test('the number of urgent jobs is bounded', async ({ onTestFinished }) => {
   const { maxUrgentJobs } = StateLimits;
   Object.assign(StateLimits, { maxUrgentJobs: 2 });

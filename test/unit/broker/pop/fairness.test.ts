@@ -723,6 +723,22 @@ describe('requests', () => {
     expect(keysOf(jobs)).toBe('bc');
   });
 
+  test('a job is not delivered if its key is paused while the job is read', async () => {
+    const broker = await new FairBroker().fair().store('aa').readKeys();
+    const disk = Promise.withResolvers<void>();
+    const reads = vi.spyOn(Reader.prototype, 'read').mockImplementationOnce(async function (this: Reader, ...wanted) {
+      await disk.promise;
+      return this.read(...wanted);
+    });
+    onTestFinished(() => reads.mockRestore());
+
+    const id = broker.beginPop(broker.worker);
+    expect([await broker.jobs(id, 3), reads.mock.calls.length]).toEqual([[], 1]);
+    broker.ask(broker.worker, Op.groupKeyLimit, { ...PLACE, orderingKey: 'a', isPaused: true });
+    disk.resolve();
+    expect(await broker.jobs(id, 10)).toEqual([]);
+  });
+
   test('the busiest keys are listed with their counts, their age, and what holds them', async () => {
     const broker = new FairBroker(2).store('aaaaa-').store('bbb', 1);
     broker.fail(await broker.take(1, { queueId: 0 }));
