@@ -5,6 +5,7 @@ import { handlerErrorText, refusedText } from '../../dashboard/diagnosis/evidenc
 import { BLOCKED } from '../../dashboard/diagnosis/limits.ts';
 import { controlRows } from '../../dashboard/texts/control-texts.ts';
 import { causeWithCommand, healthText } from '../../dashboard/texts/health-texts.ts';
+import { hasStoppedKeys } from '../../dashboard/texts/key-texts.ts';
 import { endLabel, paceRows, truePace } from '../../dashboard/texts/pace-texts.ts';
 import type { Context } from '../context.ts';
 import { type ClientFlags, withClientFlags } from '../input/options.ts';
@@ -113,7 +114,7 @@ function fieldsOf(
       'waits for',
       `jobs of ${topic}: \`ledgermq group explain ${other}\``,
     ]),
-    ...paceRows(truePace(page), pop !== null, endLabel(page)),
+    ...paceRows(truePace(page), pop !== null, endLabel(page), hasStoppedKeys(page)),
     ...page.filters.map(({ topic, text }): [string, string] => ['filter', `${topic}: ${text}`]),
     ...(page.retrying === undefined
       ? []

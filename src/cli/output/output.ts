@@ -42,7 +42,9 @@ export function note(context: Context, text: string): void {
 
 /** Formats one name and value per line; line breaks within a value are escaped. */
 export function formatFields(rows: readonly (readonly [string, string])[], nameWidth: number): string {
-  return rows.map(([name, value]) => `${printable(name).padEnd(nameWidth)}${printable(value)}\n`).join('');
+  // A name that does not fit its column, such as a user's key, still needs a gap before its value.
+  const cellOf = (name: string): string => `${name} `.padEnd(nameWidth);
+  return rows.map(([name, value]) => `${cellOf(printable(name))}${printable(value)}\n`).join('');
 }
 
 /** Shortens a body for a table. */

@@ -7,8 +7,9 @@ import type { QueueRow } from '../api/queues.ts';
 import type { Sources } from '../sources.ts';
 import { controlsCause } from '../texts/control-texts.ts';
 import { troubleCause } from '../texts/health-texts.ts';
+import { hasStoppedKeys } from '../texts/key-texts.ts';
 import { blockedKeysCause } from './blocked-keys.ts';
-import { busyKeyCause, pausedKeysCause } from './busiest-keys.ts';
+import { busyKeyCause, heldKeysCause } from './busiest-keys.ts';
 import { blockingQueue, hotQueue, type KeyHold, known, likelyCause, type Symptoms } from './cause.ts';
 import { withCrashes } from './crash-cause.ts';
 import type { Cause } from './findings.ts';
@@ -102,7 +103,7 @@ function firstCause(
 
   const isStalled = (queue ?? stream)?.trouble?.kind === 'stalled';
   // A skip or a removal lowers the lag of a stalled group, which is no progress.
-  const figures = isStalled ? { ...symptoms, trend: null, pace: null } : symptoms;
+  const figures = isStalled ? { ...symptoms, trend: null, pace: null } : { ...symptoms, pace: paceOfCause(facts) };
   const idleMs = backlogs.idleMs(symptoms.group);
   const likely = likelyCause({ ...figures, isStalled, keyHold: keyHoldOf(facts), blocked, suspects, keys, idleMs });
   if (likely !== null) return likely;
@@ -110,12 +111,17 @@ function firstCause(
   return queue?.trouble ? known(troubleCause(queue.trouble)) : null;
 }
 
+/** A cause must not promise the end of a backlog that includes the jobs of paused or resting keys. */
+function paceOfCause({ symptoms: { pace, lag }, busiestKeys }: GroupFacts): Symptoms['pace'] {
+  return pace !== null && hasStoppedKeys({ busiestKeys, lag }) ? { ...pace, goneInMs: null } : pace;
+}
+
 /** A blocked or busy key explains a lag only while workers are there. */
 function keyCause({ symptoms, blockedKeys, busiestKeys }: GroupFacts): Cause | null {
   if (!symptoms.pop?.consumers.length) return null;
   const { lag } = symptoms;
   return known(
-    pausedKeysCause(busiestKeys, lag) ?? blockedKeysCause(blockedKeys, lag) ?? busyKeyCause(busiestKeys, symptoms),
+    heldKeysCause(busiestKeys, lag) ?? blockedKeysCause(blockedKeys, lag) ?? busyKeyCause(busiestKeys, symptoms),
   );
 }
 

@@ -91,7 +91,8 @@ export const troubleCause = (trouble: QueueTrouble): string =>
     trouble.worker === undefined ? anyone : `The worker ${trouble.worker}`,
   );
 
-const HOLDS = { pause: 'Paused', limit: 'At its limit', keyLimit: 'A key is at its limit' } as const;
+/** The leaders report `keyLimit` also for a key that is paused or rests. */
+const HOLDS = { pause: 'Paused', limit: 'At its limit', keyLimit: 'A key is held back' } as const;
 
 /** A few words. @param isPartial a broker group did not answer */
 export function healthText(queue: QueueRow, isPartial: boolean): string {

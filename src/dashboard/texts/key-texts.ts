@@ -1,8 +1,21 @@
 /** The keys of a fair group in words, for the command line and the page. */
 import type { BusyKey } from '../../client/admin/group-controls-types.ts';
+import type { GroupPage } from '../api/groups.ts';
 
 /** Ordering keys can have 32 KB. */
 const MAX_KEY_CHARACTERS = 100;
+
+/** With a smaller part of the lag, paused or resting keys hardly change when a backlog is gone. */
+const NOTABLE_PART = 0.1;
+
+export const jobsOf = (keys: readonly BusyKey[]): number => keys.reduce((sum, { unfinished }) => sum + unfinished, 0);
+
+/** Whether a notable part of the lag belongs to keys that are paused or rest. No rate tells when those jobs run. */
+export function hasStoppedKeys({ busiestKeys = [], lag }: Pick<GroupPage, 'busiestKeys' | 'lag'>): boolean {
+  const all = busiestKeys.flatMap(({ keys }) => keys);
+  const stopped = all.filter(({ heldBy }) => heldBy === 'pause' || heldBy === 'backOff');
+  return stopped.length > 0 && jobsOf(stopped) >= NOTABLE_PART * lag;
+}
 
 /** What holds a key back: its name in a table, and a sentence about the key. */
 interface Hold {

@@ -49,6 +49,7 @@ export function paceRows(
   pace: GroupPace | null,
   isPopping: boolean,
   label: EndLabel = 'ended',
+  hasStoppedKeys = false,
 ): [name: string, value: string][] {
   if (pace === null) return [['pace', 'not known: the brokers need up to 30 s to measure it']];
   const [arrived, finished] = rateTexts(pace);
@@ -61,6 +62,6 @@ export function paceRows(
     ['arrived', `${arrived} in the last ${formatDuration(pace.overMs)}`],
     [label, finished],
     ...(isPopping ? ofJobs : [['new messages wait', time(pace.waitMs, 'at this rate')] satisfies [string, string]]),
-    ['backlog gone', goneText(pace)],
+    ['backlog gone', hasStoppedKeys ? 'not while keys are paused or rest' : goneText(pace)],
   ];
 }

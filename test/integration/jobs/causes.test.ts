@@ -173,3 +173,27 @@ test.each([
     expect(stalled.filter((text) => !text.includes('setProgress()') || text.includes('catching up'))).toEqual([]);
   }),
 );
+
+test('a paused, a resting and a limited key are all named, although none has most of the jobs', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const operator = operatorOf(cluster);
+    const jobs = cluster.client().jobs('mails');
+    await jobs.create();
+    await jobs.fair();
+    await jobs.fair({ orderingKey: 'gold', messages: 2, perMs: MINUTE_MS });
+    await jobs.pause({ orderingKey: 'unpaid' });
+    for (const orderingKey of ['acme', 'gold', 'unpaid'])
+      await jobs.addMany(Array.from({ length: 8 }, () => ({ body: 'x', orderingKey })));
+    await jobs.work((job) => (job.orderingKey === 'acme' ? job.backOff(600 * MINUTE_MS, { only: 'key' }) : undefined));
+
+    for (let look = 0; look < 3; look++) {
+      await cluster.sleep(41_000);
+      expect((await operator.explain()).split(/(?<=[.:]) /).slice(0, 5)).toEqual([
+        'A key is held back:',
+        'The key "unpaid" is paused, with 8 unfinished jobs.',
+        'The key "acme" rests after a backOff(), with 8 unfinished jobs.',
+        expect.stringMatching(/^The key "gold" is at its limit, with \d unfinished jobs\.$/),
+        'More workers do not help:',
+      ]);
+    }
+  }));

@@ -1,6 +1,7 @@
 import { Fragment, h, type JSX } from 'preact';
 import type { GroupPage, GroupPops } from '../../api/groups.ts';
 import { formatAtLeast, formatCount, formatDuration, UNKNOWN } from '../../texts/format.ts';
+import { hasStoppedKeys } from '../../texts/key-texts.ts';
 import { endLabel, rateTexts, truePace } from '../../texts/pace-texts.ts';
 import { Link, type Tile, Tiles } from '../elements.ts';
 import { TrendText } from './groups.ts';
@@ -97,8 +98,10 @@ function arrivalTile({ pace }: GroupPage): Tile {
     : ['Arrived', formatCount(Math.round(pace.arrivedPerS * 60)), 'per minute'];
 }
 
-function goneTile({ pace }: GroupPage): Tile {
+function goneTile(page: GroupPage): Tile {
+  const { pace } = page;
   const title = 'Backlog gone';
+  if (hasStoppedKeys(page)) return [title, UNKNOWN, 'keys are paused or rest'];
   if (pace === null) return [title, UNKNOWN];
   if (pace.goneInMs === 0) return [title, UNKNOWN, 'no backlog'];
   return [

@@ -30,6 +30,7 @@ export function Health({ queue, isPartial }: { readonly queue: QueueRow; readonl
     );
   if (isPartial || !isJudged || heldBy === 'pause') return h('span', { class: 'secondary' }, text);
   const hasDeaths = queue.hasNewDeadLetters || queue.isQuietAfterDeaths || queue.crashes;
+  if (heldBy === 'keyLimit' && !hasDeaths) return h('span', { class: 'secondary' }, text);
   return h(Status, { severity: hasDeaths ? 'warning' : 'good' }, text);
 }
 

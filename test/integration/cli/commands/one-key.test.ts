@@ -35,6 +35,7 @@ test('an operator pauses one key, sees it as the cause of the lag, lets two jobs
   await expect
     .poll(async () => (await group('explain')).stdout, { timeout: 30_000 })
     .toContain('The key "unpaid" is paused, with 3 unfinished jobs.');
+  expect((await group('explain')).stdout).toContain('key "unpaid" on hooks paused');
 
   await group('resume', ...ofKey);
   await hooks.idle();
