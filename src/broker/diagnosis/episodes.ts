@@ -42,6 +42,11 @@ export class Episodes<T> {
     return [...this.#byKey.values()].filter(({ lastMs }) => lastMs >= oldestMs);
   }
 
+  /** Ends the episodes whose last event matches. */
+  drop(matches: (last: T) => boolean): void {
+    for (const [key, { last }] of this.#byKey) if (matches(last)) this.#byKey.delete(key);
+  }
+
   clear(): void {
     this.#byKey.clear();
   }

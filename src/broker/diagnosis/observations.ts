@@ -67,6 +67,11 @@ export class Observations implements Lifecycle {
     if (group !== undefined) this.filtered.set(group, (this.filtered.get(group) ?? 0) + messages);
   }
 
+  /** An error may quote its job, and its report does not name the job. So each removal drops all errors of the group. */
+  jobsRemoved(group: string): void {
+    this.handlerErrors.drop((error) => error.group === group);
+  }
+
   leadershipLost(): void {
     for (const each of [
       this.filters,

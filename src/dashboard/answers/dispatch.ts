@@ -147,7 +147,14 @@ export async function answerAction(sources: Sources, given: unknown): Promise<Ac
 
   const run = () => runAction(sources, act as ActionName, fields);
   // A preview changes nothing, and its answer may have thousands of rows.
-  return requestId === undefined || act.startsWith('preview') ? run() : sources.recentActions.once(body, run);
+  if (act.startsWith('preview')) return run();
+
+  try {
+    return await (requestId === undefined ? run() : sources.recentActions.once(body, run));
+  } finally {
+    // The diagnosis may quote the error of a job that the action has removed.
+    sources.lists.diagnosis.forget();
+  }
 }
 
 function runAction<A extends ActionName>(sources: Sources, act: A, fields: object): Promise<Actions[A]['answer']> {

@@ -54,12 +54,14 @@ export interface JournalItem {
 
 /** A consumer group in a topic. */
 export class Owner {
+  readonly group: string;
   readonly bytes: Uint8Array = new Uint8Array(OWNER_BYTES);
   /** Enters the hashes of all its chains, and is itself the hash of the chain of its marks. */
   readonly hash: number;
   markedPeriod = -1;
 
   constructor(group: string, topicId: number) {
+    this.group = group;
     writeU32(this.bytes, Field.topicId, topicId);
     this.bytes.set(hash('sha256', group, 'buffer').subarray(0, OWNER_BYTES - Field.group), Field.group);
     this.hash = (readU32(this.bytes, Field.group) ^ Math.imul(topicId, 0x9e3779b1)) >>> 0;
