@@ -5,6 +5,7 @@ import { topicsOf } from '../../../src/client/admin/topics/topic-admin.ts';
 import { homeOf } from '../../../src/client/admin/topics/topic-home.ts';
 import { openCore } from '../../../src/client/open-core.ts';
 import { defineJobs, defineTopic, type LedgerClient, type LedgerError } from '../../../src/index.ts';
+import { Op } from '../../../src/protocol/operations.ts';
 import { SocketlessHttp } from '../../tools/support/http-jobs.ts';
 import { type Cluster, simulate } from './cluster.ts';
 
@@ -61,6 +62,8 @@ test.each([1, 2, 3, 4, 5])('twenty processes that create a queue at once get one
     const app = client();
     expect(await placesOf(app, 'imports')).toEqual([`${homeOf('imports', GROUPS)}:4`]);
     expect(await app.jobs('imports').counts()).toMatchObject({ waiting: 20 });
+    const { body } = await app.jobs('imports').core.askLeader(homeOf('imports', GROUPS), Op.diagnose, {});
+    expect(body.refusals?.map(({ code }) => code)).not.toContain('TOPIC_CONFLICT');
     expect(warnings).toEqual([]);
   }, seed),
 );
