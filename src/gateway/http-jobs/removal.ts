@@ -9,6 +9,8 @@ export async function removeMatching(queue: JobQueue, options: RemoveAllOptions)
   const { state, tag, key, orderingKey, error, all } = options;
   if ((state ?? tag ?? key ?? orderingKey ?? error) === undefined && all !== true)
     throw bad('give state, tag, key, orderingKey or error in the query; to empty the queue, give all=true');
+  if (state === 'finished' && (tag ?? key ?? orderingKey ?? error) === undefined && all !== true)
+    throw bad('give tag, key or orderingKey in the query; to erase all finished jobs, give all=true');
 
   const { failed, ...counts } = await queue.removeAll(options);
   if (failed[0] !== undefined) throw failed[0].error;

@@ -101,6 +101,20 @@ scenario('remove() hides all of a finished job, but only if the state is named',
   expect([await readable(ann, 'ann'), (await mails.state(ann))?.state]).toEqual([[], 'removed']);
 });
 
+scenario('an erasure without a filter needs `all`', async ({ mails, http, add, run, readable }) => {
+  const ann = await add('ann');
+  await run();
+
+  await expect(mails.removeAll(FINISHED)).rejects.toThrow(/^BAD_REQUEST: .*all: true/);
+  const refused = await http.call('POST mails/remove?state=finished');
+  expect([refused.status, inspect(refused.json)]).toEqual([400, expect.stringContaining('all=true')]);
+  expect(await readable(ann, 'ann')).toEqual(EVERY_WAY);
+
+  const waiting = await add('bob');
+  expect((await http.call('POST mails/remove?state=finished&all=true')).json).toEqual({ removed: 1, running: 0 });
+  expect([await readable(ann, 'ann'), (await mails.state(waiting))?.state]).toEqual([[], 'waiting']);
+});
+
 scenario('with that state, a job that has not finished stays', async ({ mails, http, add, run }) => {
   const dead = await add('dead');
   await run(() => Promise.reject(new NonRetryableError('no such mailbox')));
@@ -108,7 +122,7 @@ scenario('with that state, a job that has not finished stays', async ({ mails, h
 
   for (const job of jobs) expect(await mails.remove(job, FINISHED)).toBe(false);
   expect((await http.call(`DELETE mails/jobs/${dead.msgId}?state=finished`)).status).toBe(404);
-  expect((await mails.removeAll(FINISHED)).removed).toBe(0);
+  expect((await mails.removeAll({ ...FINISHED, all: true })).removed).toBe(0);
   expect(await mails.counts()).toMatchObject({ deadLetter: 1, waiting: 1, delayed: 1 });
   await expect(mails.remove(dead, { ...FINISHED, force: true })).rejects.toThrow('BAD_REQUEST');
 });
@@ -201,13 +215,13 @@ scenario('removeAll() reaches jobs whose messages are deleted, or says that its 
   const found = async () => [await readable(onlyResult, 'ann'), await readable(onlyHistory, 'ann')];
 
   expect(await mails.removeAll({ ...FINISHED, key: 'ann' })).toMatchObject({ removed: 0, hasUnsearchedJobs: true });
-  expect((await mails.removeAll({ ...FINISHED, dryRun: true })).removed).toBe(1);
+  expect((await mails.removeAll({ ...FINISHED, all: true, dryRun: true })).removed).toBe(1);
   expect(await found()).toEqual([
     ['state', 'outcome', 'http'],
     ['state', 'history', 'http'],
   ]);
 
-  expect(await mails.removeAll(FINISHED)).toEqual({ removed: 1, running: 0, failed: [] });
+  expect(await mails.removeAll({ ...FINISHED, all: true })).toEqual({ removed: 1, running: 0, failed: [] });
   expect(await found()).toEqual([[], []]);
   const later = await add('bob');
   await run();

@@ -159,9 +159,25 @@ test('finished jobs are removed only with --state finished', async () => {
   expect((await broker.cli('message', 'status', ...job, '--json')).stdout).not.toContain('secret');
   expect((await broker.cli('message', 'export', 'hooks')).stdout.match(/secret \w+/g)).toEqual(['secret other']);
 
-  const { stdout } = await broker.cli('group', 'remove-jobs', 'hooks', '--state', 'finished');
+  const erase = ['group', 'remove-jobs', 'hooks', '--state', 'finished'];
+  expect(await broker.cli(...erase)).toMatchObject({ exit: 2, stderr: expect.stringContaining('--all') });
+  const { stdout } = await broker.cli(...erase, '--all');
   expect(stdout).toBe('hooks: 1 job of hooks removed\n');
   expect((await broker.cli('message', 'export', 'hooks')).stdout).not.toContain('secret');
+}, 60_000);
+
+test('`dlq show` names the command that prints the stack of a job', async () => {
+  const broker = await SecureBroker.start();
+  onTestFinished(() => broker.stop());
+  const hooks = broker.client.jobs('hooks');
+  await hooks.create();
+  const { msgId } = await hooks.add('one');
+  await hooks.work(() => Promise.reject(new Error('no')), { maxAttempts: 1, onError() {} });
+  await hooks.idle();
+
+  const { stdout } = await broker.cli('dlq', 'show', 'hooks', msgId);
+  const [command = 'none'] = /(?<=ledgermq )message history[^`]*/.exec(stdout) ?? [];
+  expect((await broker.cli(...command.split(' '))).stdout).toContain('group-keys.test.ts');
 }, 60_000);
 
 test('delayed jobs of a topic that another group reads are removed only with --cancel-delayed', async () => {
