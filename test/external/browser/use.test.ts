@@ -734,7 +734,7 @@ test('fairness is set apart from the limit, and an emptied field removes that li
     .toEqual([{ act: 'setFairness', group: 'billing', topic: 'orders', fairness: { messages: 0, concurrency: 5 } }]);
 });
 
-test('the dialog for one key shows what that key has, and resumes it', async () => {
+test('the dialog for one key ignores blanks around it, shows what that key has, and resumes it', async () => {
   const orderingKey = '<b>müller</b>';
   const keys = [{ orderingKey, concurrency: 0, messages: 5, perMs: 60_000, isPaused: true }];
   const limits = [{ topic: 'orders', fair: true, keys, inProgress: 2, reached: null }];
@@ -746,7 +746,7 @@ test('the dialog for one key shows what that key has, and resumes it', async () 
   await page.getByText('paused, 5/m, any number at once').waitFor();
   await takePicture(page, 'group-one-key', true);
   await page.getByRole('button', { name: 'One key…' }).click();
-  await page.getByRole('dialog').getByLabel('Ordering key').fill(orderingKey);
+  await page.getByRole('dialog').getByLabel('Ordering key').fill(` ${orderingKey} `);
   await page.getByRole('dialog').getByLabel('Paused').uncheck();
   await takePicture(page, 'dialog-one-key', false);
   await page.getByRole('button', { name: 'Save key' }).click();

@@ -175,7 +175,10 @@ export function KeyDialog(
 ): JSX.Element {
   const { page, topic } = props;
   const keys = page.controls?.limits.find((limit) => limit.topic === topic)?.keys ?? [];
-  const [orderingKey, setKey] = useState(props.orderingKey);
+  const [typedKey, setKey] = useState(props.orderingKey);
+  // Blanks around a key are a slip, unless the page lists a key that has them.
+  const isListed = typedKey === props.orderingKey || keys.some((key) => key.orderingKey === typedKey);
+  const orderingKey = isListed ? typedKey : typedKey.trim();
   const before = keys.find((key) => key.orderingKey === orderingKey);
   const onInput = (event: Event): void => setKey((event.currentTarget as HTMLInputElement).value);
 
@@ -198,7 +201,7 @@ export function KeyDialog(
       'label',
       { class: 'field' },
       'Ordering key',
-      h('input', { value: orderingKey, autocomplete: 'off', spellcheck: false, onInput }),
+      h('input', { value: typedKey, autocomplete: 'off', spellcheck: false, onInput }),
     ),
     rate.input(`Its rate, like 100/m, or ${NONE}; empty: as for all keys`),
     concurrency.input(`Its jobs at once, or ${NONE}; empty: as for all keys`),

@@ -37,7 +37,14 @@ test('an operator pauses one key, sees it as the cause of the lag, lets two jobs
     .toContain('The key "unpaid" is paused, with 3 unfinished jobs.');
   expect((await group('explain')).stdout).toContain('key "unpaid" on hooks paused');
 
-  await group('resume', ...ofKey);
+  expect((await group('resume', '--ordering-key', 'UNPAID')).stderr).toContain(
+    'the key "UNPAID" was not paused; keys are exact, and the paused ones are "unpaid"',
+  );
+  expect((await group('pause', '--ordering-key', 'Unpaid')).stderr).toContain(
+    'the key "Unpaid" is paused, and has no unfinished jobs; keys are exact, so this does not concern the key "unpaid"',
+  );
+
+  expect((await group('resume', ...ofKey)).stderr).toContain('the key "unpaid" is resumed');
   await hooks.idle();
   expect(ran).toEqual(['late', 'new', 'old']);
 }, 60_000);
