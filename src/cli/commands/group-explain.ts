@@ -4,7 +4,7 @@ import type { GroupBlockedKeys, GroupPage } from '../../dashboard/api/groups.ts'
 import { handlerErrorText, refusedText } from '../../dashboard/diagnosis/evidence-texts.ts';
 import { BLOCKED } from '../../dashboard/diagnosis/limits.ts';
 import { controlRows } from '../../dashboard/texts/control-texts.ts';
-import { causeWithCommand, healthText } from '../../dashboard/texts/health-texts.ts';
+import { causeWithCommand, explainedHealth } from '../../dashboard/texts/health-texts.ts';
 import { hasStoppedKeys } from '../../dashboard/texts/key-texts.ts';
 import { endLabel, paceRows, truePace } from '../../dashboard/texts/pace-texts.ts';
 import type { Context } from '../context.ts';
@@ -109,7 +109,7 @@ function fieldsOf(
     ['oldest message', lag === 0 || oldestMs === null ? '-' : `${Math.round(oldestMs / 1_000)} s`],
     pop === null ? ['members', countText(members)] : ['pop consumers', countText(pop.consumerCount)],
     ...(pop === null ? [] : [['jobs', popCountsText(pop, page.retrying !== undefined)] satisfies [string, string]]),
-    ...(health === undefined ? [] : [['health', healthText(health, isPartial)] satisfies [string, string]]),
+    ...(health === undefined ? [] : [['health', explainedHealth(health, page)] satisfies [string, string]]),
     ...waitsFor.map(({ topic, group: other }): [string, string] => [
       'waits for',
       `jobs of ${topic}: \`ledgermq group explain ${other}\``,

@@ -2,6 +2,7 @@
 import type { Trouble } from '../../protocol/operations/job-health.ts';
 import type { GroupPage } from '../api/groups.ts';
 import type { QueueRow, QueueTrouble } from '../api/queues.ts';
+import { LIMITS } from '../diagnosis/limits.ts';
 
 interface Words {
   readonly title: string;
@@ -104,6 +105,15 @@ export function healthText(queue: QueueRow, isPartial: boolean): string {
   if (queue.isQuietAfterDeaths && heldBy !== 'pause') return 'Has dead letters';
   if (heldBy !== null) return HOLDS[heldBy];
   return dependent > 0 ? 'Waits for other jobs' : 'Healthy';
+}
+
+/** For `group explain`, which finds a blocked queue sooner than the leaders report a trouble. */
+export function explainedHealth(
+  health: QueueRow,
+  { blockedAt, isPartial = false }: Pick<GroupPage, 'blockedAt' | 'isPartial'>,
+): string {
+  if (blockedAt === null || health.trouble !== null) return healthText(health, isPartial);
+  return `A queue is blocked. That counts as a trouble at the latest when its message has waited ${LIMITS.oldestMs / 60_000} min`;
 }
 
 /** For the command line, which has no buttons. */

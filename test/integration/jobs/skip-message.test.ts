@@ -6,6 +6,7 @@ import { openCore } from '../../../src/client/open-core.ts';
 import { groupPage } from '../../../src/dashboard/answers/groups.ts';
 import { clusterOf } from '../../../src/dashboard/cluster.ts';
 import { sourcesOf } from '../../../src/dashboard/sources.ts';
+import { explainedHealth } from '../../../src/dashboard/texts/health-texts.ts';
 import type { ConsumeContext, LedgerClient, ReceivedMessage } from '../../../src/index.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { query } from '../../unit/dashboard/fake-cluster.ts';
@@ -163,6 +164,20 @@ test('a group of workers is refused, because its finished jobs would run again',
     await sleep(1_000);
 
     await expect(skip(0)).rejects.toThrow('billing has workers, so remove the job instead');
+  }));
+
+test('a stream with a blocked queue is not called healthy before the leader reports a trouble', () =>
+  withStream(3, async ({ app, sleep, options }) => {
+    await app.consumer({ ...BILLING, handler: () => FOREVER }).start();
+    const sources = sourcesOf(clusterOf(openCore(options, 'dashboard'), []));
+    const texts = new Set<string | undefined>();
+    for (let second = 0; second < 120; second += 5) {
+      await sleep(5_000);
+      const page = await groupPage(sources, query({ group: 'billing' }));
+      if (page.blockedAt !== null) texts.add(page.stream && explainedHealth(page.stream, page));
+    }
+
+    expect([...texts]).toEqual([expect.stringMatching(/^A queue is blocked\..* 5 min$/), 'Stalled']);
   }));
 
 test('after the first of two bad messages, the page of a stalled group offers the second', () =>
