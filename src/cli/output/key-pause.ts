@@ -6,6 +6,8 @@ import type { GroupPort } from '../../client/admin/group-port.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 
 const MAX_NAMED_KEYS = 10;
+/** A broker group that is down must not delay the resume in the others for long. */
+const ANSWER_MS = 2_000;
 
 interface KeyOfQueue {
   readonly group: string;
@@ -37,7 +39,8 @@ export async function pauseNote(port: GroupPort, { group, topic, orderingKey }: 
 
 /** Call it before the resume, which removes the pause that it looks for. */
 export async function resumeNote(port: GroupPort, { group, topic, orderingKey }: KeyOfQueue): Promise<string> {
-  const { groups, failed } = await new GroupControlAdmin(port.only(await port.brokerNames(topic))).list(group);
+  const places = port.only(await port.brokerNames(topic)).within(ANSWER_MS);
+  const { groups, failed } = await new GroupControlAdmin(places).list(group);
   const keys = groups[0]?.limits.find((limit) => limit.topic === topic)?.keys ?? [];
   const paused = keys.filter(({ isPaused }) => isPaused).map((key) => key.orderingKey);
 

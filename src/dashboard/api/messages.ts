@@ -101,8 +101,8 @@ export interface MessagePage extends PageBase {
    * release.
    */
   readonly jobs?: { readonly groups: readonly JobState[]; readonly hasMore: boolean };
-  /** Set if it is a job: its queue, and its history if the brokers can tell it. */
-  readonly job?: { readonly group: string; readonly history?: ShownHistory };
+  /** Set if it is a job: its queue, its history if the brokers can tell it, and the pause that holds it back. */
+  readonly job?: { readonly group: string; readonly history?: ShownHistory; readonly pausedBy?: 'queue' | 'key' };
   /** A replay has stored the job again. Its state goes by its id, and so may be that of the newer copy. */
   readonly newerCopy?: MessagePlace;
   readonly bornMs: number;

@@ -755,6 +755,18 @@ test('the dialog for one key ignores blanks around it, shows what that key has, 
     .toEqual([{ act: 'setKeyControls', group: 'billing', topic: 'orders', ...keys[0], isPaused: false }]);
 });
 
+test('the page of a job names the pause of its key', async () => {
+  host.answers.message = {
+    ...ANSWERS.message,
+    jobs: { groups: [{ group: 'billing', state: 'waiting' }], hasMore: false },
+    job: { group: 'billing', pausedBy: 'key' },
+  };
+  await open(`message?id=${ANSWERS.message.message.msgId}`);
+  await page.getByText('Its ordering key is paused').waitFor();
+  await takePicture(page, 'job-of-paused-key', false);
+  expect(await page.getByRole('link', { name: 'Show the queue' }).getAttribute('href')).toContain('jobs/billing');
+});
+
 test('a change of the limit keeps the limits of the keys', async () => {
   const limit = { fair: true, perKey: { messages: 100, perMs: 60_000, concurrency: 5 } };
   const limits = [{ topic: 'orders', ...limit, inProgress: 2, reached: null }];

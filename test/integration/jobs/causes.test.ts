@@ -1,6 +1,8 @@
 import { expect, test } from 'vitest';
 import { openCore } from '../../../src/client/open-core.ts';
+import { runJob } from '../../../src/dashboard/actions/jobs.ts';
 import { groupPage } from '../../../src/dashboard/answers/groups.ts';
+import { messagePage } from '../../../src/dashboard/answers/messages.ts';
 import { overviewPage } from '../../../src/dashboard/answers/overview.ts';
 import { clusterOf } from '../../../src/dashboard/cluster.ts';
 import { type Sources, sourcesOf } from '../../../src/dashboard/sources.ts';
@@ -196,4 +198,31 @@ test('a paused, a resting and a limited key are all named, although none has mos
         'More workers do not help:',
       ]);
     }
+  }));
+
+test('the page of a job and its Run now name the pause that holds the job back', () =>
+  simulate(1, ['a'], async (cluster) => {
+    const { sources } = operatorOf(cluster);
+    const jobs = cluster.client().jobs('mails');
+    await jobs.create();
+    await jobs.fair();
+    await jobs.pause({ orderingKey: 'unpaid' });
+    const addAndRun = async (orderingKey: string): Promise<unknown[]> => {
+      const { msgId } = await jobs.add('x', { orderingKey });
+      const { job } = await messagePage(sources(), query({ id: msgId }));
+      const { message } = await runJob(sources(), { group: 'mails', topic: 'mails', msgId });
+      return [job?.pausedBy, message];
+    };
+
+    expect(await addAndRun('unpaid')).toEqual([
+      'key',
+      'The job is due, but it waits until its paused ordering key is resumed.',
+    ]);
+    expect(await addAndRun('acme')).toEqual([undefined, 'The job can run now.']);
+
+    await jobs.pause();
+    expect(await addAndRun('acme')).toEqual([
+      'queue',
+      'The job is due, but it waits until the pause of its queue ends.',
+    ]);
   }));

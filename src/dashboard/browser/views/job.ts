@@ -20,6 +20,11 @@ interface JobProps extends ViewProps<'message'> {
   readonly facts: Facts;
 }
 
+const PAUSES = {
+  queue: 'Its queue is paused, so the job does not start until that pause ends.',
+  key: 'Its ordering key is paused, so the job does not start until that key is resumed.',
+} as const;
+
 /** A message as its job queue sees it. */
 export function JobView(props: JobProps): JSX.Element {
   const { answer, place, job, facts } = props;
@@ -28,7 +33,7 @@ export function JobView(props: JobProps): JSX.Element {
   const { isUtc, nowMs } = useTimeFormat();
   const { progress, result, reason: _, ...brief } = job;
   const details = jobDetails(job.state === 'unknown' ? job : brief, (ms) => formatTime(ms, isUtc, nowMs), 'job');
-  const history = answer.job?.history;
+  const { history, pausedBy } = answer.job ?? {};
   // A job can outlive its events. The details of an unknown state have their reason already.
   const isErrorShown = job.state === 'unknown' || history?.events.some(({ reason }) => reason === job.reason);
   const lastError = isErrorShown ? undefined : job.reason;
@@ -54,6 +59,13 @@ export function JobView(props: JobProps): JSX.Element {
       h('strong', null, h(State, { job })),
       job.state !== 'finished' && h(Name, { text: waitsFor === undefined ? details : `for ${awaitedText(waitsFor)}` }),
     ),
+    pausedBy !== undefined &&
+      h(
+        'div',
+        { class: 'strip' },
+        h('span', null, PAUSES[pausedBy]),
+        h(Link, { path: ['jobs', group] }, 'Show the queue'),
+      ),
     (result !== undefined || progress !== undefined) &&
       h('div', { class: 'beside' }, h(Note, { title: 'Result', value: result }), h(ProgressNote, { value: progress })),
     answer.hasParts && h(Parts, { key: msgId, id: msgId, group, waitsFor }),

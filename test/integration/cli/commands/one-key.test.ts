@@ -28,7 +28,9 @@ test('an operator pauses one key, sees it as the cause of the lag, lets two jobs
     expect(await group('pause', ...flags)).toMatchObject({ exit: 2 });
 
   const [, late] = await hooks.addMany(['old', 'late'].map((body) => ({ body, orderingKey: 'unpaid' })));
-  await broker.cli('message', 'run', late?.msgId as string, '--topic', 'hooks', '--group', 'hooks');
+  expect((await broker.cli('message', 'run', late?.msgId as string)).stdout).toBe(
+    'due now, but it waits until its paused ordering key is resumed\n',
+  );
   await broker.cli('send', 'hooks', '--body', 'new', '--order-key', 'unpaid', '--run-now');
   const ran: string[] = [];
   await hooks.work((job) => void ran.push(job.text()));
