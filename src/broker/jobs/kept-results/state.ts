@@ -117,13 +117,20 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
    * @param accepted the JSON of each
    * @param hasRefused it has further results, which must never be packed
    */
-  add(accepted: readonly string[], hasRefused: boolean, { position, logTimeMs }: AppliedEntry): void {
+  add(accepted: readonly string[], hasRefused: boolean, entry: AppliedEntry): void {
     if (this.#tables.featureLevel < LevelOf.keptResults || accepted.length === 0) return;
-    if (!this.#isOn) {
-      this.#skippedTo = position + 1;
-      return;
-    }
+    if (this.#isOn) this.#listForPacking(accepted, hasRefused, entry);
+    else this.#skippedTo = entry.position + 1;
+  }
 
+  /** Packed results stay if packing is switched on again before the next trim, so their tombstones cannot be skipped. */
+  addTombstones(tombstones: readonly string[], entry: AppliedEntry): void {
+    const hasPacked = this.#tables.topics.hidden().some(({ queues }) => (queues[0]?.messageCount ?? 0) > 0);
+    if (hasPacked || this.#unpacked.length > 0) this.#listForPacking(tombstones, false, entry);
+    else this.add(tombstones, false, entry);
+  }
+
+  #listForPacking(accepted: readonly string[], hasRefused: boolean, { position, logTimeMs }: AppliedEntry): void {
     const base = this.#tables.segments.baseOf(position);
     const hashes = hasRefused ? [listHash('refused', position)] : [];
     const topics = accepted.map(topicFor);

@@ -3,14 +3,15 @@
  * job, which is indexed, packed and deleted like any other. Readers take the newest result, and retention deletes the
  * older one first.
  */
+import { RESULTS_TOPIC, type ResultsTopic } from '../../../protocol/names.ts';
 import { MAX_SMALL_BYTES } from '../kept-results/state.ts';
 
 /** No JSON begins with it. */
 const MARK = '\0';
 
-/** Small and large results have separate quotas, so a tombstone must be of the same kind as the result that it hides. */
-export const tombstoneFor = (json: string): string =>
-  Buffer.byteLength(json) > MAX_SMALL_BYTES ? MARK.padEnd(MAX_SMALL_BYTES + 1) : MARK;
+/** Small and large results have separate quotas, so each topic with a result of the job needs a tombstone of its size. */
+export const tombstoneFor = (kept: ResultsTopic): string =>
+  kept === RESULTS_TOPIC ? MARK : MARK.padEnd(MAX_SMALL_BYTES + 1);
 
 /** Readers get this tombstone for a result that was erased together with all others of its queue. It is not stored. */
 export const ERASED_WITH_ALL: string = `${MARK}all`;

@@ -15,6 +15,7 @@
  */
 import { LedgerError } from '../../../protocol/errors.ts';
 import { formatMessageId, parseMessageId } from '../../../protocol/message-id.ts';
+import { RESULTS_TOPICS } from '../../../protocol/names.ts';
 import { comparePlaces, type ListPlace } from '../../../protocol/operations/job-lists.ts';
 import type { RequestBody, ResponseBody } from '../../../protocol/operations.ts';
 import { askedIn, type PendingCommands } from '../../proposals/pending-commands.ts';
@@ -25,6 +26,7 @@ import type { EndService } from '../ends/service.ts';
 import { JobRuns } from '../events/job-runs.ts';
 import type { EventParts } from '../events/parts.ts';
 import { isForgotten, type JobStates, reachedIn, SKIPPED, type State } from '../job-state.ts';
+import { topicFor } from '../kept-results/state.ts';
 import type { Candidate, Scope } from '../lists/candidates.ts';
 import { Rows } from '../lists/rows.ts';
 import type { NoteReader } from '../notes/note-reader.ts';
@@ -34,8 +36,8 @@ import type { Tracer } from '../trace.ts';
 import { checkMayFilter, isNarrowed, MAX_FOUND, MIN_WALK_MS, type RemovalRequest } from './bulk-removal.ts';
 import type { EarlierCopies } from './earlier-copies.ts';
 
-/** A tombstone has up to 1 KiB. */
-const TOMBSTONES_PER_ENTRY = 256;
+/** The tombstones of a job have about 1 KiB at most. */
+const JOBS_PER_ENTRY = 256;
 const IN_JOURNAL = -1;
 
 interface Parts extends EventParts {
@@ -53,7 +55,8 @@ interface Erasure {
   readonly group: string;
   readonly topic: TopicState;
   readonly places: EarlierCopies;
-  readonly tombstones: Tombstone[];
+  /** By job. Those of one job share an entry, because a repeated request takes one for all. */
+  readonly tombstones: Tombstone[][];
   /** One of the jobs has a tombstone, perhaps from an earlier request that has failed before it was packed. */
   needsPacking: boolean;
 }
@@ -180,16 +183,25 @@ export class FinishedRemoval {
   }
 
   async #addResult(erasure: Erasure, id: string): Promise<void> {
-    const json = await this.#parts.notes.newest(erasure.topic, erasure.group, id, 'result');
+    const { notes } = this.#parts;
+    const { topic, group } = erasure;
+    const json = await notes.newest(topic, group, id, 'result');
     if (json === undefined || json === ERASED_WITH_ALL) return;
     erasure.needsPacking = true;
-    if (!isTombstone(json)) erasure.tombstones.push([id, tombstoneFor(json)]);
+    if (isTombstone(json)) return;
+
+    // A job that has run twice may have a small result and a large one.
+    const tombstones: Tombstone[] = [];
+    for (const kept of RESULTS_TOPICS)
+      if (kept === topicFor(json) || (await notes.hasResultFor(kept, topic, group, id)))
+        tombstones.push([id, tombstoneFor(kept)]);
+    erasure.tombstones.push(tombstones);
   }
 
   async #erase(session: Session, { group, topic, places, tombstones: all, needsPacking }: Erasure): Promise<void> {
     const { commands, ends } = this.#parts;
     while (all.length > 0) {
-      const tombstones = all.splice(0, TOMBSTONES_PER_ENTRY);
+      const tombstones = all.splice(0, JOBS_PER_ENTRY).flat();
       await commands.commit({ type: 'resultsErase', group, topicId: topic.id, tombstones });
       for (const [id, json] of tombstones) ends.finished(topic, group, id, json);
     }
