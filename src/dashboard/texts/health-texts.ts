@@ -110,9 +110,9 @@ export function healthText(queue: QueueRow, isPartial: boolean): string {
 /** For `group explain`, which finds a blocked queue sooner than the leaders report a trouble. */
 export function explainedHealth(
   health: QueueRow,
-  { blockedAt, isPartial = false }: Pick<GroupPage, 'blockedAt' | 'isPartial'>,
+  { blockedAt, isPartial }: Pick<GroupPage, 'blockedAt' | 'isPartial'>,
 ): string {
-  if (blockedAt === null || health.trouble !== null) return healthText(health, isPartial);
+  if (blockedAt === null || health.trouble !== null) return healthText(health, isPartial === true);
   return `A queue is blocked. That counts as a trouble at the latest when its message has waited ${LIMITS.oldestMs / 60_000} min`;
 }
 
