@@ -15,7 +15,7 @@ export async function defaultGroupOf(admin: JobAdmin, topic: string, job: JobId)
   const groups = (await admin.states(topic, job))?.groups.map(({ group }) => group) ?? [];
   if (groups.length === 0 || groups.includes(topic)) return topic;
   if (groups.length === 1) return groups[0] as string;
-  throw usageError(`${groups.length} groups read ${topic}, such as ${groups.slice(0, 2).join(' and ')}: give --group`);
+  throw usageError(`several groups read ${topic}, such as ${groups.slice(0, 2).join(' and ')}: give --group`);
 }
 
 /** One line for each event, followed by the lines of its error and its stack. */

@@ -1,9 +1,9 @@
 import { MAX_LISTED_JOBS } from '../../protocol/operations/job-lists.ts';
-import type { TagTimes, TimeSpread } from './job-times-types.ts';
 import type { FailedGroup } from './every-group.ts';
 import type { GroupPort } from './group-port.ts';
 import type { JobPage, ListedJob } from './job-list-types.ts';
 import { JobLists } from './job-lists.ts';
+import type { TagTimes, TimeSpread } from './job-times-types.ts';
 
 /** How much of the list of finished jobs is read. */
 export interface TimesExtent {

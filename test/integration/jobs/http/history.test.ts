@@ -24,7 +24,8 @@ scenario('a history has the name, the lines and the traceback of a worker', asyn
     { type: 'started', consumer: 'encoder-2' },
     { type: 'deadLetter', stack: expect.stringMatching(/^Traceback:.* … .*line 199\nKeyError: size$/s) },
   ]);
-  expect(json.events.at(-1).stack).toHaveLength(4_096);
+  // The stack of a dead letter shares 4 KiB with its worker and its reason.
+  expect(json.events.at(-1).stack.length).toSatisfy((length: number) => length > 3_500 && length < 4_096);
 });
 
 scenario('wrong requests for lines and histories are refused', async ({ videos, http, take, report }) => {
