@@ -127,7 +127,11 @@ describe('one job, with users and TLS', SLOW, () => {
     await expect(sender.jobs('hooks').list({ state: 'retrying' })).rejects.toMatchObject({ code: 'NO_PERMISSION' });
 
     const run = async () => (await broker.cli('message', 'run', later.msgId, '--group', ...place)).exit;
-    expect([await run(), await run()]).toEqual([0, 1]);
+    expect(await run()).toBe(0);
+    await expect.poll(() => hooks.state(later.msgId), WAIT).toMatchObject({ state: 'waiting' });
+    expect(await run(), 'a waiting job goes next').toBe(0);
+    await hooks.remove(later.msgId);
+    expect(await run()).toBe(1);
     expect(JSON.parse((await broker.cli('group', 'retry', ...place, '--json')).stdout)).toMatchObject({ started: 2 });
   });
 
