@@ -26,6 +26,8 @@ declare global {
   }
   const histogram: import('prom-client').Histogram;
   const cache: { load(queues: readonly object[]): Promise<void>; drop(queues: readonly object[]): void };
+  function loadCursor(): Promise<string | null>;
+  function saveInOneTransaction(events: readonly mq.JobEvent[], cursor: string): Promise<void>;
   function alert(text: string): void;
   function reload(text: string): void;
   function sendMail(text: string): Promise<void>;

@@ -19,7 +19,15 @@ import { ROOT } from './ten-lines.ts';
 /** The last release, 0.8.0. */
 const RELEASE = 'level-14';
 /** Changes of types that are intended. The changelog lists them. */
-const CHANGED: readonly string[] = ['read AddOptions.replace', 'read CONSUMER_DEFAULTS', 'read POP_CONSUMER_DEFAULTS'];
+const CHANGED: readonly string[] = [
+  'read AddOptions.replace',
+  'read BusyKey.heldBy',
+  'read CONSUMER_DEFAULTS',
+  'read JobQuery.state',
+  'read ListedJob.state',
+  'read POP_CONSUMER_DEFAULTS',
+  'read RemoveAllOptions.state',
+];
 /** Examples that print measurements or dates. */
 const VARYING = /answering-sooner|from-bullmq|log-collection|peak-shaving|recurring|scaling-out|webhooks/;
 const EXAMPLES_AT_ONCE = 4;

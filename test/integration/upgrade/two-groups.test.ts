@@ -1,8 +1,11 @@
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
+import { JOURNAL_PAYLOAD_BYTES } from '../../../src/broker/jobs/events/state/journal.ts';
 import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
 import type { LocalReplica } from '../../../src/cli/local/local-replica.ts';
 import { LedgerClient, type PopConsumer, type PoppedMessage } from '../../../src/index.ts';
+import { NodeDisk } from '../../../src/io/node/disk.ts';
+import { IndexFiles } from '../../../src/log/indexes/index-files.ts';
 import type { LogReport } from '../../../src/reader/inspect.ts';
 import { cli } from '../../unit/cli/run.ts';
 import { dense, drain, texts, until } from '../e2e/test-cluster.ts';
@@ -53,6 +56,25 @@ async function expectPinnedStates(
   expect(b.moves.lastArrival(movedId)).toBeGreaterThan(0);
   expect(b.moves.formerHomes.get(movedId)?.has('a')).toBe(true);
   expect([b.dedupKeys.size, b.jobKeys.size]).toEqual([1, 1]);
+}
+
+/**
+ * Without a journal of jobs, a first start replays a log of this size from its beginning. An empty one that covers the
+ * log makes it begin at the release's snapshot, as it does with a long log.
+ */
+async function addEmptyJournal({ dataDir }: LocalReplica): Promise<void> {
+  const open = (name: string, payloadBytes: number): Promise<IndexFiles> =>
+    IndexFiles.open({
+      disk: new NodeDisk(),
+      directory: `${dataDir}/${name}`,
+      payloadBytes,
+      onDamage: () => expect.fail(),
+    });
+  const keys = await open('keyindex', 0);
+  const journal = await open('journal', JOURNAL_PAYLOAD_BYTES);
+  await journal.truncateFrom(keys.startPosition);
+  await journal.flush(keys.coveredPosition);
+  await Promise.all([keys.close(), journal.close()]);
 }
 
 /** Otherwise the replica would build its tables from the entries, and never read those that the release has written. */
@@ -145,6 +167,7 @@ test.each(RELEASES.filter(({ level }) => level >= 12))(
     unpack(`${name}-groups`, groups.dir);
     await expectPinnedStates(groups, pinned, level);
     if (level >= 14) await expectLevel14In(groups);
+    for (const replica of groups.replicas) await addEmptyJournal(replica);
 
     await groups.start(TODAYS_PROGRAM);
     await groups.untilAcquainted();
