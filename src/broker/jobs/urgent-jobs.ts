@@ -60,11 +60,15 @@ export class UrgentJobs {
       return refusal('GROUP_MODE_CONFLICT', topic, `${group} runs its jobs first in, first out: use ordered: 'key'`);
 
     // The key may have older jobs in another queue, and a job with a checkpoint does not stop at a seal.
-    const followsKeys = pops.orders.has(group, topic) || hasKeyAmounts(controls.keyLimit(group, topic));
+    // While the group has no worker, the first one may still ask for order.
+    const mayFollowKeys =
+      pops.orders.has(group, topic) ||
+      hasKeyAmounts(controls.keyLimit(group, topic)) ||
+      pops.registry.withPaused(group).length === 0;
     const isSealed = seals
       .of(topic.id)
       .some(({ waiting, ends }) => waiting.has(group) && offset >= (ends[queueId] ?? 0));
-    if (!followsKeys || !isSealed) return null;
+    if (!mayFollowKeys || !isSealed) return null;
     return refusal('GROUP_MODE_CONFLICT', topic, 'its keys have moved: try again when the older jobs have ended');
   }
 

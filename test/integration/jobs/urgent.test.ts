@@ -5,6 +5,7 @@ import type { JobQueue } from '../../../src/client/jobs/job-queue.ts';
 import type { AddedJob } from '../../../src/client/results/types.ts';
 import { Prng } from '../../sim/prng.ts';
 import { type Cluster, hostOf, simulate } from './cluster.ts';
+import { inLab } from './moves/lab.ts';
 
 const range = (length: number): number[] => Array.from({ length }, (_, i) => i);
 
@@ -221,3 +222,17 @@ test.for(range(6))('drawn urgent jobs and failures keep the order of each key, a
     for (const key of range(12)) expect(finished.get(`k${key}`)).toEqual(range(20).map((n) => 12 * n + key));
   }),
 );
+
+test('after a move, no job goes next until a worker has shown that it needs no order', () =>
+  inLab(async (lab) => {
+    const jobs = lab.queue;
+    await jobs.add('older', { orderingKey: 'k' });
+    await lab.move('b');
+    const newer = await jobs.add('newer', { orderingKey: 'k' });
+    await expect(jobs.runNow(newer)).rejects.toMatchObject({ code: 'GROUP_MODE_CONFLICT' });
+
+    await jobs.pause();
+    await jobs.work(() => {});
+    await lab.sleep(1_000);
+    expect(await jobs.runNow(newer)).toBe(true);
+  }));
