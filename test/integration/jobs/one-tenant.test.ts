@@ -212,6 +212,18 @@ test('a worker that asks for first in, first out later is refused, and the other
     expect([[...seen], begun]).toEqual([['GROUP_MODE_CONFLICT'], { paying: 2 }]);
   }));
 
+test('the setting of first in, first out is refused while a key is paused', () =>
+  simulate(6, ['a'], async (cluster) => {
+    const jobs = await created(cluster);
+    await jobs.fair();
+    await jobs.pause({ orderingKey: 'unpaid' });
+    const setOrder = () => cluster.client().admin().setGroupSettings('documents', { order: 'queue' });
+
+    await expect(setOrder()).rejects.toMatchObject({ code: 'GROUP_MODE_CONFLICT' });
+    await jobs.resume({ orderingKey: 'unpaid' });
+    await setOrder();
+  }));
+
 test('fairness does not end while a key is paused', () =>
   simulate(7, ['a'], async (cluster) => {
     const jobs = await created(cluster);
