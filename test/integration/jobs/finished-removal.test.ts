@@ -231,6 +231,42 @@ scenario('removeAll() reaches jobs whose messages are deleted, or says that its 
   expect([await found(), await mails.result(later)]).toEqual([[[], []], 'result of bob@example.com']);
 });
 
+scenario('the errors of a first run are erased after retention has deleted its message', async (scene) => {
+  const { mails, add, run, passDays } = scene;
+  const ann = await add('ann');
+  await passDays(1, 1.9);
+  const { next: cursor } = await mails.events();
+  await run((job) => Promise.reject(new NonRetryableError(`error of ${job.text()}`)));
+  await mails.retry(ann);
+  await run(() => undefined);
+  await passDays(1.5);
+  const errors = async () => inspect(await mails.events({ cursor, types: ['deadLetter'] }), { depth: 5 });
+  expect(await errors()).toContain('ann@');
+
+  await mails.removeAll({ ...FINISHED, key: 'ann' });
+  expect(await errors()).not.toContain('ann@');
+});
+
+scenario('an erasure of all reaches an old job that a reset has skipped, but no dead letter', async (scene) => {
+  const { admin, mails, add, readable, passDays, sleep } = scene;
+  const ann = await add('ann');
+  const bob = await add('bob');
+  await passDays(1, 1.9);
+  const fail = (job: PoppedMessage): never => {
+    throw new (job.text().startsWith('bob') ? NonRetryableError : Error)(`error of ${job.text()}`);
+  };
+  const worker = await mails.work(fail, { ...QUIET, retryBackoffBaseMs: DAY_MS });
+  await sleep(1_000);
+  await worker.close();
+  await admin.resetOffsets('mails', 'mails', 'last');
+  await passDays(1.5);
+  expect(await readable(ann, 'ann')).toEqual(['history']);
+
+  expect((await mails.removeAll({ ...FINISHED, all: true })).removed).toBe(1);
+  expect(await readable(ann, 'ann')).toEqual([]);
+  expect(await readable(bob, 'bob')).toContain('history');
+});
+
 scenario('jobs that have expired are erased, too', async ({ mails, add, run, readable, options, sleep }) => {
   const expiring = (name: string) => add(name, { expiresAt: options.io.clock.wallMs() + 1_000 });
   const ann = await expiring('ann');

@@ -24,7 +24,9 @@ import { LevelOf } from '../../settings/state/feature-level.ts';
 import type { QueueState, TopicState } from '../../topics/state/topics.ts';
 import type { EndService } from '../ends/service.ts';
 import { JobRuns } from '../events/job-runs.ts';
+import type { Fact, Facts } from '../events/journal-reader.ts';
 import type { EventParts } from '../events/parts.ts';
+import { BLOCK } from '../events/state/journal.ts';
 import { isForgotten, type JobStates, reachedIn, SKIPPED, type State } from '../job-state.ts';
 import { topicFor } from '../kept-results/state.ts';
 import type { Candidate, Scope } from '../lists/candidates.ts';
@@ -39,6 +41,8 @@ import type { EarlierCopies } from './earlier-copies.ts';
 /** The tombstones of a job have about 1 KiB at most. */
 const JOBS_PER_ENTRY = 256;
 const IN_JOURNAL = -1;
+/** The events at which the walk of the journal finds a job. */
+const WALKED: ReadonlySet<Fact['type']> = new Set(['started', 'finished', 'skipped']);
 
 interface Parts extends EventParts {
   readonly commands: PendingCommands;
@@ -239,16 +243,31 @@ function* passedJobs(
   }
 }
 
-/** The jobs whose ends the journal has, and whose messages retention has deleted. */
+/** The jobs that the journal has, and whose messages retention has deleted. Dead letters are left out. */
 async function* deletedJobs(
   { context: { state }, journal, topic }: Scope,
   [toMs = state.logTimeMs, ...after]: ListPlace,
 ): AsyncGenerator<Stretch> {
   for await (const { facts, upTo } of journal.since(after[0] ?? 0, toMs)) {
     if (comparePlaces(upTo, after) <= 0) continue;
-    const jobs = facts
-      .filter(({ type }) => type === 'finished' || type === 'skipped')
-      .map(({ queueId, offset }) => ({ place: [], queue: topic.queues[queueId] as QueueState, offset }));
-    yield { jobs: jobs.filter(isDeleted), next: [IN_JOURNAL, toMs, ...upTo] };
+    const jobs: EndedJob[] = [];
+    const blocks = new Map<string, Promise<Facts>>();
+
+    for (const fact of facts) {
+      const { type, queueId, offset } = fact;
+      const job = { place: [], queue: topic.queues[queueId] as QueueState, offset };
+      if (!WALKED.has(type) || !isDeleted(job)) continue;
+
+      const ofBlock = (): Promise<Facts> =>
+        blocks.getOrInsertComputed(`${queueId} ${Math.floor(offset / BLOCK)}`, () => journal.ofBlock(queueId, offset));
+      if (type !== 'started' || isCutShort(fact, await ofBlock())) jobs.push(job);
+    }
+    yield { jobs, next: [IN_JOURNAL, toMs, ...upTo] };
   }
+}
+
+/** A reset writes no end for the jobs that it passes. So such a job counts at its last start, which no end follows. */
+function isCutShort(start: Fact, { facts }: Facts): boolean {
+  const isLater = ({ offset, position }: Fact): boolean => offset === start.offset && position > start.position;
+  return !facts.some((fact) => isLater(fact) && (WALKED.has(fact.type) || fact.type === 'deadLetter'));
 }

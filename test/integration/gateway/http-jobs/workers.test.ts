@@ -99,7 +99,7 @@ test.each([
   ['POST videos/take?max=101', '', 400, /from 1 to 100/],
   ['POST videos/take?name=a', '', 400, /there are group, max/],
   ['POST videos/attempts/None/finish', '', 400, /"None" is no receipt/],
-  ['POST videos/attempts/x/ack', '', 404, /renew, finish, fail or return/],
+  ['POST videos/attempts/x/ack', '', 404, /renew, log, finish, fail or return/],
   ['POST videos/jobs?properties=a', '', 400, /NAME=VALUE/],
 ])('%s with the body %j gets %i', async (line, body, status, detail) => {
   expect((await call(broker.port, line, { body, auth: `admin:${password}` })).json).toMatchObject({
