@@ -237,9 +237,9 @@ scenario('the errors of a first run are erased after retention has deleted its m
   await passDays(1, 1.9);
   const { next: cursor } = await mails.events();
   await run((job) => Promise.reject(new NonRetryableError(`error of ${job.text()}`)));
+  await passDays(1.5);
   await mails.retry(ann);
   await run(() => undefined);
-  await passDays(1.5);
   const errors = async () => inspect(await mails.events({ cursor, types: ['deadLetter'] }), { depth: 5 });
   expect(await errors()).toContain('ann@');
 
