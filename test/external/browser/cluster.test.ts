@@ -108,7 +108,7 @@ describe('a real cluster with faults', TIMEOUT, () => {
     expect(await violations(page)).toEqual([]);
     await takePictures(page, 'cluster-dialog-skip', false);
     await press('Skip 1 message');
-    await page.getByText(/accounting, payments: 1 message skipped at offset .* may still succeed/).waitFor();
+    await page.getByText(/accounting, payments: the message at offset 1 of .* is skipped/).waitFor();
     await expect.poll(() => troubled.booked, TIMEOUT).toEqual(['{"amount":1}', '{"amount":3}']);
   });
 
