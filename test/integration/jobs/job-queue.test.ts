@@ -247,7 +247,7 @@ test('wrong arguments are refused with their remedy', () =>
     const handler = (): void => {};
     const calls: [string, unknown[], string][] = [
       ['add', ['welcome', { to: 'ann' }], 'to: jobs have no such field'],
-      ['add', ['x', { to: 'ann' }], 'dedupUntil, replace, keepResult, after'],
+      ['add', ['x', { to: 'ann' }], 'replace, runNow, keepResult, after'],
       ['add', ['x', { keepResults: true }], 'did you mean keepResult?'],
       ['add', ['x', { jobId: 'a' }], 'use dedupKey'],
       ['addMany', [[{ body: 'x', afer: [] }]], 'did you mean after?'],
