@@ -1,10 +1,12 @@
 import assert from 'node:assert/strict';
-import { describeJob, type Job, runsOf } from '../account.ts';
+import type { JobEvent } from '../../../src/index.ts';
+import { describeJob, type Job, type Run, runsOf } from '../account.ts';
 import type { Feature } from '../feature.ts';
+import { ofType } from '../history-checks.ts';
 import type { Stage } from '../stage.ts';
 
 const BACKLOG = 60;
-/** Two workers with two handlers each, which also begin the jobs that they have fetched with the urgent one. */
+/** A pop that finds the urgent job's queue reserved by another pop takes from the other queues meanwhile. */
 const MAX_OVERTAKERS = 8;
 
 async function addUrgent(stage: Stage): Promise<Job> {
@@ -35,16 +37,19 @@ export const nextJobs: Feature = {
   handle: (_job, { sleep }) => sleep(100),
 };
 
-/** Urgency ends with the delivery, so a job that a closing worker has returned unstarted may come later. */
-async function checkWasNext(stage: Stage, job: Job, backlog: readonly Job[]): Promise<void> {
-  const events = (await stage.operate((queue) => queue.history(job.msgId as string)))?.events ?? [];
-  assert.ok(
-    events.some(({ type, by }) => type === 'hastened' && by === 'operator'),
-    `${describeJob(job)} was not hastened`,
-  );
-  if (events.some(({ type }) => type === 'returned')) return;
+const eventsOf = async (stage: Stage, { msgId }: Job): Promise<readonly JobEvent[]> =>
+  (await stage.operate((queue) => queue.history(msgId as string)))?.events ?? [];
 
-  const [{ beganMs, brokerName }] = job.runs as [Job['runs'][number]];
-  const overtakers = runsOf(backlog).filter((run) => run.brokerName === brokerName && run.beganMs < beganMs);
-  assert.ok(overtakers.length <= MAX_OVERTAKERS, `${overtakers.length} jobs went before ${describeJob(job)}`);
+const deliveredMs = (events: readonly JobEvent[]): number => ofType(events, 'started')[0]?.timeMs ?? Number.NaN;
+
+/** It compares deliveries, because a job can wait at a worker whose handlers have the jobs of another broker group. */
+async function checkWasNext(stage: Stage, job: Job, backlog: readonly Job[]): Promise<void> {
+  const events = await eventsOf(stage, job);
+  assert.equal(ofType(events, 'hastened')[0]?.by, 'operator', `${describeJob(job)} was not hastened`);
+
+  const [{ beganMs, brokerName }] = job.runs as [Run];
+  const begunEarlier = runsOf(backlog).filter((run) => run.brokerName === brokerName && run.beganMs < beganMs);
+  const times = await Promise.all(begunEarlier.map((run) => eventsOf(stage, run.job).then(deliveredMs)));
+  const overtakers = times.filter((timeMs) => !(timeMs >= deliveredMs(events))).length;
+  assert.ok(overtakers <= MAX_OVERTAKERS, `${overtakers} jobs went before ${describeJob(job)}`);
 }
