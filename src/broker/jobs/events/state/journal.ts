@@ -140,7 +140,10 @@ export class JobJournal {
     return this.#owners.getOrInsertComputed(`${topicId} ${group}`, () => new Owner(group, topicId));
   }
 
-  /** Forgets which periods have marks: after a restore, the files may have lost them. */
+  /**
+   * Forgets the job queues, and which of their periods have marks. That only costs a further mark for each. After a
+   * restore the files may have lost the marks, and the queues of a deleted topic would stay in memory.
+   */
   clear(): void {
     this.#owners.clear();
   }
