@@ -59,10 +59,12 @@ async function checkStory(stage: Stage, job: Job, feed: readonly JobEvent[]): Pr
   assert.ok(isComplete, `the history of ${describeJob(job)} is incomplete`);
   for (const { stack = '' } of [...ofType(events, 'failed'), ...ofType(events, 'deadLetter')])
     assert.match(stack, /at callWebhook /);
-  assert.deepEqual(
-    ofType(events, 'log').map(({ text }) => text),
-    job.runs.map(({ attempt }) => `calling ${job.id}, attempt ${attempt}`),
-  );
+
+  // A change of leader can lose lines, but neither adds nor reorders any.
+  const lines = ofType(events, 'log').map(({ text }) => text);
+  const written = job.runs.map(({ attempt }) => `calling ${job.id}, attempt ${attempt}`);
+  if (stage.application.wasDisturbedSince(job.addedMs)) assert.partialDeepStrictEqual(written, lines);
+  else assert.deepEqual(lines, written);
 
   const followed = feed.filter(({ msgId }) => msgId === job.msgId);
   assert.deepEqual(stepsOf(followed), stepsOf(events.filter(({ type }) => !NOT_IN_FEED.has(type))), describeJob(job));
