@@ -90,7 +90,8 @@ test('the page of a job has a tick only if a handler has finished it, and a remo
     expect(await page.getByRole('table', { name: 'Consumer groups' }).innerText()).toMatch(
       new RegExp(`audit\\s+passed.*hooks\\s.*${name}`, 's'),
     );
-    expect(await page.locator('main .good').count()).toBe(name === 'finished' ? 2 : 0);
+    // The job's state, the end of its history, and the row of its group.
+    expect(await page.locator('main .good').count()).toBe(name === 'finished' ? 3 : 0);
   }
 
   await open((await queue.add('unwanted')).msgId);
