@@ -134,7 +134,10 @@ export class BacklogService {
       command: { type: 'deadLettersPurge', group },
       logged: ['dead letters purge', { group }],
       subject: { group },
-      response: ([messages = 0]) => ({ messages }),
+      response: ([messages = 0]) => {
+        if (messages > 0) this.#context.observations.jobsRemoved(group);
+        return { messages };
+      },
     });
   }
 }
