@@ -66,6 +66,7 @@ describe.each(CHANNELS)('%s', (name, channel) => {
   test('the owner finds its data', async () => {
     const shown = new Set<string>();
     const silent = new Set(channel.revealing);
+    await payroll.reportError();
 
     // Checks of transactions are periodic, and a consumer's wait can end before its messages are read.
     const sweepOnce = async (): Promise<string[]> => {

@@ -87,6 +87,12 @@ export class Payroll {
     await this.#company.client('sales').jobs(SALES).add('an offer');
   }
 
+  /** A leader keeps one error of each group's handlers, and drops it at any removal in that group, in any topic. */
+  async reportError(): Promise<void> {
+    const reason = marker('retryingJob', 'error');
+    await this.#admin.askLeader('a', Op.groupHandlerError, { group: JOBS, topic: JOBS, reason });
+  }
+
   stop(): void {
     clearInterval(this.#heartbeats);
   }
