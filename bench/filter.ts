@@ -1,5 +1,5 @@
 import { crc32 } from '../src/base/crc.ts';
-import { type BatchFilter, firstWanted } from '../src/broker/pull/batch-filter.ts';
+import { type BatchFilter, firstWanted } from '../src/broker/streams/pull/batch-filter.ts';
 import { encodeBatch } from '../src/protocol/record-batch-encoder.ts';
 import { SqlFilter } from '../src/protocol/sql-filter/sql-filter.ts';
 import { tagHash } from '../src/protocol/tag-hash.ts';

@@ -1,6 +1,6 @@
-import { Access } from '../src/broker/access/access.ts';
-import { Accounts } from '../src/broker/access/accounts.ts';
-import type { Session } from '../src/broker/session.ts';
+import { Access } from '../src/broker/admin/access/access.ts';
+import { Accounts } from '../src/broker/admin/access/accounts.ts';
+import type { Session } from '../src/broker/requests/session.ts';
 import { nodeIo } from '../src/io/node/io.ts';
 import { needsOf } from '../src/protocol/access/actions.ts';
 import { deletedUser } from '../src/protocol/access/user-versions.ts';

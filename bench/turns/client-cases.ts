@@ -1,9 +1,9 @@
 /** Work of a leader for its clients. The connections are fakes, so the figures lack the writes to sockets. */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { NEWEST_FEATURE_LEVEL } from '../../src/broker/admin/settings/state/feature-level.ts';
 import { DEFAULT_BROKER_LIMITS, StateLimits } from '../../src/broker/limits.ts';
-import type { RequestHandler } from '../../src/broker/session.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../src/broker/settings/state/feature-level.ts';
+import type { RequestHandler } from '../../src/broker/requests/session.ts';
 import { encodeCommand } from '../../src/broker/state/commands.ts';
 import { SETTINGS } from '../../src/config.ts';
 import { NativeGateway } from '../../src/gateway/native.ts';
@@ -12,7 +12,7 @@ import { Op, type RequestOp, type Requests } from '../../src/protocol/operations
 import { EntryType } from '../../src/replica/types.ts';
 import { create } from '../../test/tools/support/commands.ts';
 import { BrokerHarness, makeBatch } from '../../test/tools/support/fake-broker.ts';
-import { SecuredBroker } from '../../test/unit/broker/access/secured.ts';
+import { SecuredBroker } from '../../test/unit/broker/admin/access/secured.ts';
 import { FakeNet } from '../../test/unit/gateway/fake-world.ts';
 import type { Case, Work } from './sizes.ts';
 import { apply, fillMembers, fillTransactions, queuesOf, scattered, times } from './states.ts';

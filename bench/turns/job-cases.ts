@@ -2,15 +2,15 @@
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { readU32 } from '../../src/base/bytes.ts';
-import { BUCKET_MS, bucketOf } from '../../src/broker/delay/state/timer-wheel.ts';
-import { Phase } from '../../src/broker/pop/state/checkpoints.ts';
+import type { QueueState } from '../../src/broker/admin/topics/state/topics.ts';
+import { Phase } from '../../src/broker/jobs/pop/state/checkpoints.ts';
+import { BUCKET_MS, bucketOf } from '../../src/broker/sending/delay/state/timer-wheel.ts';
 import { encodeCommand } from '../../src/broker/state/commands.ts';
-import type { QueueState } from '../../src/broker/topics/state/topics.ts';
 import type { UnitBatch } from '../../src/log/indexes/consume-queue-types.ts';
 import { Op, type RequestOp, type Requests, type Responses } from '../../src/protocol/operations.ts';
 import { EntryType } from '../../src/replica/types.ts';
 import { type BrokerHarness, makeBatch } from '../../test/tools/support/fake-broker.ts';
-import { delayed } from '../../test/unit/broker/delay/timer-harness.ts';
+import { delayed } from '../../test/unit/broker/sending/delay/timer-harness.ts';
 import { leaderOf } from './client-cases.ts';
 import type { Case } from './sizes.ts';
 import { times } from './states.ts';

@@ -2,10 +2,10 @@
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { getHeapStatistics } from 'node:v8';
+import { NEWEST_FEATURE_LEVEL } from '../../src/broker/admin/settings/state/feature-level.ts';
 import { Broker } from '../../src/broker/broker.ts';
 import { DEFAULT_BROKER_LIMITS, StateLimits } from '../../src/broker/limits.ts';
 import { type AdminHooks, NO_METRICS } from '../../src/broker/ports.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../src/broker/settings/state/feature-level.ts';
 import type { BrokerStateMachine } from '../../src/broker/state/state-machine.ts';
 import type { Disk, DiskFile } from '../../src/io/disk.ts';
 import { NodeRandom } from '../../src/io/node/random.ts';

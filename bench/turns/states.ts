@@ -1,15 +1,16 @@
 import { atOnce, NO_LIMIT } from '../../src/base/task.ts';
+
 /** Builds large states quickly, mostly without entries. Tests use these functions, too. */
 
-import { emptyRow, JobKeyRows } from '../../src/broker/dedup/state/job-key-rows.ts';
-import { STICKY } from '../../src/broker/groups/state/assignment/types.ts';
-import { GroupState } from '../../src/broker/groups/state/groups.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../src/broker/admin/settings/state/feature-level.ts';
+import { type QueueState, queueKey } from '../../src/broker/admin/topics/state/topics.ts';
 import { StateLimits } from '../../src/broker/limits.ts';
 import type { QueueStore } from '../../src/broker/ports.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../src/broker/settings/state/feature-level.ts';
+import { emptyRow, JobKeyRows } from '../../src/broker/sending/dedup/state/job-key-rows.ts';
 import { type Command, encodeCommand } from '../../src/broker/state/commands.ts';
 import { BrokerStateMachine } from '../../src/broker/state/state-machine.ts';
-import { type QueueState, queueKey } from '../../src/broker/topics/state/topics.ts';
+import { STICKY } from '../../src/broker/streams/groups/state/assignment/types.ts';
+import { GroupState } from '../../src/broker/streams/groups/state/groups.ts';
 import { type AppliedEntry, EntryType } from '../../src/replica/types.ts';
 import { create } from '../../test/tools/support/commands.ts';
 import { MemoryIds, MemoryQueues } from '../../test/tools/support/fake-stores.ts';

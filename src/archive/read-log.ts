@@ -1,4 +1,4 @@
-import { NEWEST_FEATURE_LEVEL } from '../broker/settings/state/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../broker/admin/settings/state/feature-level.ts';
 import { StoreError, UnreadableObject } from '../io/object-store.ts';
 import { verifyGroup } from '../log/group-codec.ts';
 import { BLOCK_BYTES } from '../log/layout.ts';

@@ -2,13 +2,13 @@ import type { Clock } from '../io/clock.ts';
 import type { Scheduler } from '../io/scheduler.ts';
 import type { ErrorCode } from '../protocol/errors.ts';
 import type { ProposeRefusal, ReplicaApi } from '../replica/types.ts';
-import type { Access } from './access/access.ts';
-import type { Deadlines } from './deadlines.ts';
-import type { Observations } from './diagnosis/observations.ts';
+import type { Access } from './admin/access/access.ts';
+import type { Observations } from './admin/diagnosis/observations.ts';
+import { LOWEST_SERVED_LEVEL } from './admin/settings/state/feature-level.ts';
 import type { BrokerLimits } from './limits.ts';
 import type { BrokerMetrics } from './ports.ts';
-import type { QuotaMeters } from './quotas/quota-meters.ts';
-import { LOWEST_SERVED_LEVEL } from './settings/state/feature-level.ts';
+import type { Deadlines } from './requests/deadlines.ts';
+import type { QuotaMeters } from './sending/quotas/quota-meters.ts';
 import type { BrokerStateMachine } from './state/state-machine.ts';
 
 /** Dependencies that all services of a broker share. */

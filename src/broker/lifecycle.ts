@@ -1,4 +1,4 @@
-import type { Session } from './session.ts';
+import type { Session } from './requests/session.ts';
 
 /**
  * Events that the broker passes to its services, in the order of lifecycleOrder(). A service implements those that it

@@ -1,9 +1,9 @@
 import { AssertionError } from '../base/assert.ts';
 import type { Budget, Task } from '../base/task.ts';
-import type { Identity } from '../broker/access/identity.ts';
-import type { Asked, RefusalTable } from '../broker/refusals/refusal-table.ts';
-import type { LargeBody, Request, Session } from '../broker/session.ts';
-import { withShiftedOffsets } from '../broker/shift/bodies.ts';
+import type { Identity } from '../broker/admin/access/identity.ts';
+import type { Asked, RefusalTable } from '../broker/requests/refusals/refusal-table.ts';
+import type { LargeBody, Request, Session } from '../broker/requests/session.ts';
+import { withShiftedOffsets } from '../broker/storage/shift/bodies.ts';
 import type { FrameConnection } from '../io/net.ts';
 import type { Scheduler } from '../io/scheduler.ts';
 import { ERRORS, type ErrorCode, errorCodeOf } from '../protocol/errors.ts';

@@ -1,6 +1,6 @@
 /**
  * The schemas of queue offsets. A broker group whose log has lost its end shifts the offsets in all requests and
- * answers (src/broker/shift), and finds them by these schemas. So every field with an offset must use one of them.
+ * answers (src/broker/storage/shift), and finds them by these schemas. So every field with an offset must use one of them.
  */
 import { type OffsetKind, type Schema, u53, u53OrNone, withOffsets } from './schema.ts';
 

@@ -19,7 +19,7 @@ export interface PeerHello {
   /** Replica id → incarnation when the group was formed; null while this replica does not know of a formation. */
   readonly formedWith: Readonly<Record<string, string>> | null;
   /**
-   * Newest feature level that its release can read; missing: the first (src/broker/settings/state/feature-level.ts).
+   * Newest feature level that its release can read; missing: the first (src/broker/admin/settings/state/feature-level.ts).
    */
   readonly maxFeatureLevel?: number;
   /** Feature level of its group, as far as it has applied the log. */

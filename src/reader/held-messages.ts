@@ -1,7 +1,7 @@
+import type { TopicState } from '../broker/admin/topics/state/topics.ts';
+import type { HalfMessage } from '../broker/sending/transactions/state/half-messages.ts';
+import { referenceOfCommit } from '../broker/sending/transactions/state/transactions.ts';
 import type { BrokerStateMachine } from '../broker/state/state-machine.ts';
-import type { TopicState } from '../broker/topics/state/topics.ts';
-import type { HalfMessage } from '../broker/transactions/state/half-messages.ts';
-import { referenceOfCommit } from '../broker/transactions/state/transactions.ts';
 import type { FoundBatch, StoredBatches } from './stored-batches.ts';
 
 export interface HeldMessage {

@@ -1,6 +1,6 @@
 import { alignUp } from '../base/bytes.ts';
-import { rangeOf } from '../broker/groups/describe.ts';
 import type { BrokerStateMachine } from '../broker/state/state-machine.ts';
+import { rangeOf } from '../broker/streams/groups/describe.ts';
 import { forEachEntry, newEntryView } from '../log/group-codec.ts';
 import { BLOCK_BYTES } from '../log/layout.ts';
 import { baseOf } from '../log/segments/segment.ts';

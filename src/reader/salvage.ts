@@ -1,9 +1,9 @@
-import { movedUnitsOf } from '../broker/delay/state/moved-units.ts';
-import { dueOf } from '../broker/delay/state/timers.ts';
-import { DeliveryEntry } from '../broker/references/state/delivery.ts';
+import type { TopicState } from '../broker/admin/topics/state/topics.ts';
+import { movedUnitsOf } from '../broker/sending/delay/state/moved-units.ts';
+import { dueOf } from '../broker/sending/delay/state/timers.ts';
+import { DeliveryEntry } from '../broker/sending/references/state/delivery.ts';
 import { decodeCommand } from '../broker/state/commands.ts';
 import type { BrokerStateMachine } from '../broker/state/state-machine.ts';
-import type { TopicState } from '../broker/topics/state/topics.ts';
 import { ReceivedBatch } from '../client/message.ts';
 import { forEachEntry, newEntryView } from '../log/group-codec.ts';
 import { isResultsTopic, isRetryTopic } from '../protocol/names.ts';

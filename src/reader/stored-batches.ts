@@ -1,14 +1,14 @@
 import { readU16, readU32 } from '../base/bytes.ts';
 import { hiddenIn } from '../broker/jobs/removal/hidden-messages.ts';
-import { isIntactBatchEntry } from '../broker/pull/intact-entries.ts';
 import {
   type DeliveryReference,
   decodeReference,
   REFERENCE_BYTES,
   WHOLE_BATCH,
-} from '../broker/references/state/delivery.ts';
-import type { Gaps } from '../broker/retention/gaps/state/gaps.ts';
+} from '../broker/sending/references/state/delivery.ts';
 import type { BrokerStateMachine } from '../broker/state/state-machine.ts';
+import type { Gaps } from '../broker/storage/retention/gaps/state/gaps.ts';
+import { isIntactBatchEntry } from '../broker/streams/pull/intact-entries.ts';
 import { ReceivedBatch } from '../client/message.ts';
 import { ENTRY_HEADER_BYTES, Entry } from '../log/layout.ts';
 import type { Unit } from './offline-state.ts';

@@ -1,10 +1,10 @@
-import { isIntactEntry } from '../broker/pull/intact-entries.ts';
-import { decodeReference, REFERENCE_BYTES } from '../broker/references/state/delivery.ts';
-import type { RetainedUnit } from '../broker/retention/extended/state/retained-unit.ts';
-import { batchesIn, batchesOf } from '../broker/retention/extended/state/runs.ts';
-import type { Gaps } from '../broker/retention/gaps/state/gaps.ts';
+import type { QueueState, TopicState } from '../broker/admin/topics/state/topics.ts';
+import { decodeReference, REFERENCE_BYTES } from '../broker/sending/references/state/delivery.ts';
 import type { BrokerStateMachine } from '../broker/state/state-machine.ts';
-import type { QueueState, TopicState } from '../broker/topics/state/topics.ts';
+import type { RetainedUnit } from '../broker/storage/retention/extended/state/retained-unit.ts';
+import { batchesIn, batchesOf } from '../broker/storage/retention/extended/state/runs.ts';
+import type { Gaps } from '../broker/storage/retention/gaps/state/gaps.ts';
+import { isIntactEntry } from '../broker/streams/pull/intact-entries.ts';
 import { BLOCK_BYTES } from '../log/layout.ts';
 import { heldMessages } from './held-messages.ts';
 import { LogReplay, lastState, newestSnapshot, type ReplayHooks } from './log-replay.ts';

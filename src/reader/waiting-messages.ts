@@ -1,5 +1,5 @@
+import type { TopicState } from '../broker/admin/topics/state/topics.ts';
 import type { BrokerStateMachine } from '../broker/state/state-machine.ts';
-import type { TopicState } from '../broker/topics/state/topics.ts';
 import { ReceivedBatch } from '../client/message.ts';
 import { SCHEDULE_TOPIC, WHEEL_TOPIC } from '../protocol/names.ts';
 import type { Unit } from './offline-state.ts';

@@ -25,7 +25,7 @@ export type LeaderNote<K extends Kind> = Readonly<
   readonly ids?: readonly string[];
 };
 
-/** Notes may be lost, late or repeated. src/broker/seals, loans, moves and given-up give them their meaning. */
+/** Notes may be lost, late or repeated. src/broker/rescaling/seals, loans, moves and given-up give them their meaning. */
 export interface LeaderNotePort {
   send<K extends Kind>(kind: K, note: LeaderNote<K>): void;
   listen<K extends Kind>(kind: K, listener: (note: LeaderNote<K>) => void): void;

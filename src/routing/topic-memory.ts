@@ -22,7 +22,7 @@ const isSame = (x: TopicRecord | null, y: TopicRecord | null): boolean =>
 
 /**
  * Gossip lives in memory, so a restarted cluster would take the topics of a late broker group for missing. Each group
- * therefore stores the records of the topics that have no queues in it (`broker/topics/state/foreign-topics.ts`). This
+ * therefore stores the records of the topics that have no queues in it (`broker/admin/topics/state/foreign-topics.ts`). This
  * class routes by them while gossip has no route, and finds where they differ from gossip. They are never gossiped, so
  * an outdated one cannot change a topic.
  */

@@ -1,8 +1,8 @@
 import { parseDelayLevels } from '../base/delay-table.ts';
+import { SETTINGS } from '../broker/admin/settings/state/settings.ts';
 import type { BrokerOptions } from '../broker/broker.ts';
-import { POLICY_SETTINGS } from '../broker/retention/backlog/state/policies.ts';
-import type { DiskWatermark } from '../broker/retention/disk-guard.ts';
-import { SETTINGS } from '../broker/settings/state/settings.ts';
+import { POLICY_SETTINGS } from '../broker/storage/retention/backlog/state/policies.ts';
+import type { DiskWatermark } from '../broker/storage/retention/disk-guard.ts';
 import type { BrokerConfig } from '../config.ts';
 
 export const MS_PER_HOUR = 3_600_000;

@@ -1,5 +1,5 @@
 import type { ArchiveKeys } from '../archive/keys.ts';
-import type { AccessOptions } from '../broker/access/logins.ts';
+import type { AccessOptions } from '../broker/admin/access/logins.ts';
 import type { BrokerLimits } from '../broker/limits.ts';
 import type { BrokerMetrics, HistorySource } from '../broker/ports.ts';
 import type { FrameConnection } from '../io/net.ts';

@@ -1,8 +1,8 @@
 import type { Archiver } from '../archive/upload/archiver.ts';
-import { supersededCause } from '../broker/archive/hold.ts';
-import type { SitePort } from '../broker/archive/service.ts';
-import type { ArchiveState } from '../broker/archive/state.ts';
 import type { Broker } from '../broker/broker.ts';
+import { supersededCause } from '../broker/storage/archive/hold.ts';
+import type { SitePort } from '../broker/storage/archive/service.ts';
+import type { ArchiveState } from '../broker/storage/archive/state.ts';
 import type { BrokerConfig } from '../config.ts';
 import type { Clock, Timer } from '../io/clock.ts';
 import { type ObjectStore, StoreError } from '../io/object-store.ts';

@@ -7,13 +7,13 @@
  */
 import { MAX_SEND_DELAY_MS } from '../base/delay-table.ts';
 import type { Broker } from '../broker/broker.ts';
-import { UNTIL_RESUMED } from '../broker/controls/state/group-controls.ts';
+import { UNTIL_RESUMED } from '../broker/jobs/controls/state/group-controls.ts';
 import { stateOfCheckpoint } from '../broker/jobs/job-state.ts';
-import { KeyIndex } from '../broker/pop/by-key/key-index.ts';
-import type { KnownConsumer } from '../broker/pop/consumers/consumer-registry.ts';
-import type { Checkpoint } from '../broker/pop/state/checkpoints.ts';
-import type { PopQueue } from '../broker/pop/state/pop-queue.ts';
-import { isRunning } from '../broker/schedules/state/schedules.ts';
+import { KeyIndex } from '../broker/jobs/pop/by-key/key-index.ts';
+import type { KnownConsumer } from '../broker/jobs/pop/consumers/consumer-registry.ts';
+import type { Checkpoint } from '../broker/jobs/pop/state/checkpoints.ts';
+import type { PopQueue } from '../broker/jobs/pop/state/pop-queue.ts';
+import { isRunning } from '../broker/sending/schedules/state/schedules.ts';
 import type { BrokerStateMachine } from '../broker/state/state-machine.ts';
 import { milliseconds } from '../client/options/field.ts';
 import { NodeClock } from '../io/node/clock.ts';

@@ -1,6 +1,6 @@
-import type { Gaps } from '../../src/broker/retention/gaps/state/gaps.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../src/broker/settings/state/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../src/broker/admin/settings/state/feature-level.ts';
 import type { BrokerStateMachine } from '../../src/broker/state/state-machine.ts';
+import type { Gaps } from '../../src/broker/storage/retention/gaps/state/gaps.ts';
 import { type BrokerConfig, type ReplicaAddress, resolveConfig } from '../../src/config.ts';
 import { DiskError, isOutOfSpace } from '../../src/io/disk.ts';
 import type { Io } from '../../src/io/io.ts';

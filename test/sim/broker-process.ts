@@ -1,6 +1,6 @@
 import { atOnce, NO_LIMIT } from '../../src/base/task.ts';
-import { topicDescription } from '../../src/broker/groups/describe.ts';
-import { FIRST_FEATURE_LEVEL } from '../../src/broker/settings/state/feature-level.ts';
+import { FIRST_FEATURE_LEVEL } from '../../src/broker/admin/settings/state/feature-level.ts';
+import { topicDescription } from '../../src/broker/streams/groups/describe.ts';
 import type { BrokerConfig } from '../../src/config.ts';
 import type { Io } from '../../src/io/io.ts';
 import { LARGEST_GROUP_BYTES } from '../../src/log/group-codec.ts';

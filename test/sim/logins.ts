@@ -1,5 +1,5 @@
 import { pbkdf2Sync } from 'node:crypto';
-import type { AccessOptions } from '../../src/broker/access/logins.ts';
+import type { AccessOptions } from '../../src/broker/admin/access/logins.ts';
 import type { ClientCredentials } from '../../src/client/options.ts';
 import type { DeriveKey, Io } from '../../src/io/io.ts';
 import { ACTIONS } from '../../src/protocol/access/actions.ts';

@@ -2,7 +2,7 @@
  * Half of the seeds run with shifted offsets, as after a recovery. An offset that misses its translation then breaks an
  * invariant.
  */
-import { OffsetShift } from '../../src/broker/shift/state.ts';
+import { OffsetShift } from '../../src/broker/storage/shift/state.ts';
 import { patch } from './canaries/canary.ts';
 import { Prng } from './prng.ts';
 

@@ -1,5 +1,5 @@
+import { LOWEST_SERVED_LEVEL } from '../../src/broker/admin/settings/state/feature-level.ts';
 import { NO_METRICS } from '../../src/broker/ports.ts';
-import { LOWEST_SERVED_LEVEL } from '../../src/broker/settings/state/feature-level.ts';
 import type { StartBroker } from './broker-hook.ts';
 import { startWith } from './broker-process.ts';
 

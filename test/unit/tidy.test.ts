@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { LevelOf, LOWEST_SERVED_LEVEL } from '../../src/broker/settings/state/feature-level.ts';
+import { LevelOf, LOWEST_SERVED_LEVEL } from '../../src/broker/admin/settings/state/feature-level.ts';
 
 /** The rules of the house that a compiler does not know (docs/internals/architecture.md, "Layers"). */
 const ROOT = resolve(import.meta.dirname, '../..');
@@ -239,7 +239,7 @@ describe('tidy', () => {
 
   test('code asks for a capability by its name, not for a feature level by its number', () => {
     const byNumber = /\bFEATURE_LEVELS\b|[fF]eatureLevel(\(\))? [<>]=? \d|\bcommand\(\s*\d+,\s*\d|readonly level = \d/;
-    const others = files.filter(({ path }) => path !== 'src/broker/settings/state/feature-level.ts');
+    const others = files.filter(({ path }) => path !== 'src/broker/admin/settings/state/feature-level.ts');
     expect(others.filter(({ text }) => byNumber.test(text)).map(({ path }) => path)).toEqual([]);
     const asked = new Set(others.flatMap(({ text }) => text.match(/(?<=\bLevelOf\.)\w+/g) ?? []));
     expect(Object.keys(LevelOf).filter((name) => !asked.has(name))).toEqual([]);

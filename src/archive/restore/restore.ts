@@ -1,4 +1,4 @@
-import { NEWEST_FEATURE_LEVEL } from '../../broker/settings/state/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../broker/admin/settings/state/feature-level.ts';
 import { encodeCommand } from '../../broker/state/commands.ts';
 import type { BrokerConfig } from '../../config.ts';
 import { DiskError } from '../../io/disk.ts';

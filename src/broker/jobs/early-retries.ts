@@ -1,14 +1,14 @@
 import type { ErrorCode } from '../../protocol/errors.ts';
 import type { RequestBody } from '../../protocol/operations.ts';
+import type { QueueState, TopicState } from '../admin/topics/state/topics.ts';
 import type { BrokerContext } from '../context.ts';
-import type { PopReceipts } from '../pop/settling/pop-receipts.ts';
-import { isPostponed } from '../pop/settling/postponed.ts';
-import { type Checkpoint, Phase, type PhaseNumber } from '../pop/state/checkpoints.ts';
-import type { PopReceipt } from '../pop/state/commands.ts';
-import type { Asked, PendingCommands } from '../proposals/pending-commands.ts';
-import { refusalError } from '../refusals/causes.ts';
-import type { QueueState, TopicState } from '../topics/state/topics.ts';
+import type { Asked, PendingCommands } from '../requests/proposals/pending-commands.ts';
+import { refusalError } from '../requests/refusals/causes.ts';
 import { stateOfCheckpoint } from './job-state.ts';
+import type { PopReceipts } from './pop/settling/pop-receipts.ts';
+import { isPostponed } from './pop/settling/postponed.ts';
+import { type Checkpoint, Phase, type PhaseNumber } from './pop/state/checkpoints.ts';
+import type { PopReceipt } from './pop/state/commands.ts';
 
 /** Commands in flight for one request. */
 const PIECE = 256;

@@ -1,5 +1,5 @@
 import type { BrokerContext } from '../context.ts';
-import type { ConsumerRegistry } from '../pop/consumers/consumer-registry.ts';
+import type { ConsumerRegistry } from './pop/consumers/consumer-registry.ts';
 
 /**
  * The names of the consumers that would begin again at the first message if their group lost its offsets.

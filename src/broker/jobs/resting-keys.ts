@@ -1,11 +1,11 @@
 import { LedgerError } from '../../protocol/errors.ts';
+import type { QueueState } from '../admin/topics/state/topics.ts';
 import type { BrokerContext } from '../context.ts';
-import { NO_KEY } from '../pop/by-key/key.ts';
-import { keyHashesOf, readForKeys } from '../pop/by-key/key-hashes.ts';
-import { OwnKeys } from '../pop/by-key/own-keys.ts';
-import { Phase } from '../pop/state/checkpoints.ts';
-import type { Reader } from '../pull/reader.ts';
-import type { QueueState } from '../topics/state/topics.ts';
+import type { Reader } from '../streams/pull/reader.ts';
+import { NO_KEY } from './pop/by-key/key.ts';
+import { keyHashesOf, readForKeys } from './pop/by-key/key-hashes.ts';
+import { OwnKeys } from './pop/by-key/own-keys.ts';
+import { Phase } from './pop/state/checkpoints.ts';
 
 const PER_READ = 1_024;
 

@@ -5,22 +5,22 @@
  * Checkpoints are sorted by time, so every search meets it first, and nothing else is stored.
  *
  * For example, the cursor is at 100, and job 500 becomes urgent. The cursor moves to 501. The jobs 100 to 499 now wait
- * as after a `popLook` (../pop/by-key/keyed-pops.ts), and job 500 looks like one that a worker has returned unseen. The
+ * as after a `popLook` (./pop/by-key/keyed-pops.ts), and job 500 looks like one that a worker has returned unseen. The
  * next pop delivers it as a first attempt, and later pops pick the waiting jobs, oldest first.
  *
  * Pauses and limits apply as to any delivery. In a fair group, the job's key goes before all other keys. In order by
  * key, so do the earlier jobs of that key. Urgency ends with the delivery.
  */
 import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
+import { LevelOf } from '../admin/settings/state/feature-level.ts';
+import type { QueueState, TopicState } from '../admin/topics/state/topics.ts';
 import type { BrokerContext } from '../context.ts';
-import { hasKeyAmounts } from '../controls/state/own-limits.ts';
 import { StateLimits } from '../limits.ts';
-import type { PopService } from '../pop/service.ts';
-import { placeOf } from '../pop/state/pop-queue.ts';
-import type { Asked, PendingCommands } from '../proposals/pending-commands.ts';
-import { refusalError } from '../refusals/causes.ts';
-import { LevelOf } from '../settings/state/feature-level.ts';
-import type { QueueState, TopicState } from '../topics/state/topics.ts';
+import type { Asked, PendingCommands } from '../requests/proposals/pending-commands.ts';
+import { refusalError } from '../requests/refusals/causes.ts';
+import { hasKeyAmounts } from './controls/state/own-limits.ts';
+import type { PopService } from './pop/service.ts';
+import { placeOf } from './pop/state/pop-queue.ts';
 import type { Readership } from './readership.ts';
 
 interface Parts {

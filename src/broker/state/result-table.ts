@@ -1,9 +1,9 @@
 import { type Budget, mapInSteps, type Task } from '../../base/task.ts';
 import type { RequestKey } from '../../protocol/request-key.ts';
+import { LevelOf } from '../admin/settings/state/feature-level.ts';
+import { putOfRecord, recordOfPut } from '../admin/topics/state/topic-records.ts';
+import type { Topics } from '../admin/topics/state/topics.ts';
 import { StateLimits } from '../limits.ts';
-import { LevelOf } from '../settings/state/feature-level.ts';
-import { putOfRecord, recordOfPut } from '../topics/state/topic-records.ts';
-import type { Topics } from '../topics/state/topics.ts';
 import type { CommandOf, Once } from './commands.ts';
 import { CapturedTable } from './packed-writer.ts';
 import type { LargeStateTable } from './state-table.ts';

@@ -1,12 +1,12 @@
 import { assert } from '../../base/assert.ts';
 import { prioritiesField } from '../../protocol/priorities.ts';
-import { type PackedGroup, unpackGroup } from '../groups/state/group-snapshot.ts';
+import { assertLevelKnown } from '../admin/settings/state/feature-level.ts';
+import type { PackedRecord } from '../admin/topics/state/commands.ts';
+import { placesFrom, unpackRecord } from '../admin/topics/state/topic-records.ts';
+import type { QueueState, Topics } from '../admin/topics/state/topics.ts';
 import type { QueueStore } from '../ports.ts';
-import { ProducerState } from '../produce/state/producers.ts';
-import { assertLevelKnown } from '../settings/state/feature-level.ts';
-import type { PackedRecord } from '../topics/state/commands.ts';
-import { placesFrom, unpackRecord } from '../topics/state/topic-records.ts';
-import type { QueueState, Topics } from '../topics/state/topics.ts';
+import { ProducerState } from '../sending/produce/state/producers.ts';
+import { type PackedGroup, unpackGroup } from '../streams/groups/state/group-snapshot.ts';
 import { plainPackr } from './commands.ts';
 import { PackedReader } from './packed-reader.ts';
 import {

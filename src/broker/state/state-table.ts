@@ -1,8 +1,8 @@
 import type { Budget, Task } from '../../base/task.ts';
 import { ERRORS, type ErrorCode } from '../../protocol/errors.ts';
 import type { AppliedEntry } from '../../replica/types.ts';
-import type { DeliveryReference } from '../references/state/delivery.ts';
-import type { QueueState, TopicState } from '../topics/state/topics.ts';
+import type { QueueState, TopicState } from '../admin/topics/state/topics.ts';
+import type { DeliveryReference } from '../sending/references/state/delivery.ts';
 import type { CommandsIn } from './command.ts';
 import type { PackedReader } from './packed-reader.ts';
 import type { CapturedTable } from './packed-writer.ts';

@@ -123,7 +123,9 @@ async function run(
  * suspended.
  */
 async function warnOfFullDisk(context: Context, disk: Disk, dataDir: string, segmentBytes: number): Promise<void> {
-  const { DISK_THRESHOLDS, usablePart, usedPercent } = await import('../../broker/retention/disk-thresholds.ts');
+  const { DISK_THRESHOLDS, usablePart, usedPercent } = await import(
+    '../../broker/storage/retention/disk-thresholds.ts'
+  );
   const { RESERVE_SEGMENTS } = await import('../../log/segments/segment-store.ts');
   const percent = usedPercent(usablePart(await disk.space(dataDir), RESERVE_SEGMENTS * segmentBytes));
   if (percent < DISK_THRESHOLDS.cleaning) return;

@@ -1,4 +1,4 @@
-import { queueKey, type TopicState } from '../../broker/topics/state/topics.ts';
+import { queueKey, type TopicState } from '../../broker/admin/topics/state/topics.ts';
 import { assertApplied } from '../../client/admin/topics/topic-admin.ts';
 import { planCreate } from '../../client/admin/topics/topic-plan.ts';
 import { LedgerError } from '../../protocol/errors.ts';

@@ -1,6 +1,6 @@
 /**
  * A limit has one share for each broker group that takes the topic's sends. Closed groups borrow the first
- * (src/broker/loans).
+ * (src/broker/rescaling/loans).
  */
 import { openPlaces } from '../../protocol/open-places.ts';
 import type { TopicDescription } from '../../protocol/operations/topics.ts';

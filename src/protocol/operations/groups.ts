@@ -30,7 +30,7 @@ const strategy = oneOf(...ALLOCATE_STRATEGIES);
 /**
  * Where a group begins in a queue without a committed offset. `last`: at the end. `time`: at the first message stored
  * at `timeMs` or later. `young`: at the first message while the queue is young (RocketMQ's rule;
- * src/broker/offsets/group-starts.ts), otherwise by `timeMs`, or at the end when that is 0.
+ * src/broker/streams/offsets/group-starts.ts), otherwise by `timeMs`, or at the end when that is 0.
  */
 const groupBegin = map({
   from: oneOf('young', 'first', 'last', 'time'),

@@ -1,4 +1,4 @@
-import { LOWEST_SERVED_LEVEL } from '../../broker/settings/state/feature-level.ts';
+import { LOWEST_SERVED_LEVEL } from '../../broker/admin/settings/state/feature-level.ts';
 import type { GroupRecord } from '../../routing/records.ts';
 
 /**

@@ -1,4 +1,4 @@
-import type { AccessOptions, Logins } from '../../broker/access/logins.ts';
+import type { AccessOptions, Logins } from '../../broker/admin/access/logins.ts';
 import { remotingAddressOf } from '../../config/remoting-addresses.ts';
 import { remotingPortOf, rocketmqPortOf } from '../../config/rocketmq-port.ts';
 import type { BrokerConfig } from '../../config.ts';

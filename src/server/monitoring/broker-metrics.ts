@@ -1,8 +1,8 @@
-import { dedupUseOf } from '../../broker/dedup/service.ts';
 import type { WatchedQueue } from '../../broker/jobs/health/watch.ts';
 import { keptResultBytes } from '../../broker/jobs/kept-results/status.ts';
-import type { Invisible } from '../../broker/pop/describe-pops.ts';
-import type { Drops } from '../../broker/retention/backlog/state/drops.ts';
+import type { Invisible } from '../../broker/jobs/pop/describe-pops.ts';
+import { dedupUseOf } from '../../broker/sending/dedup/service.ts';
+import type { Drops } from '../../broker/storage/retention/backlog/state/drops.ts';
 import type { BucketCounts } from '../../metrics/bucket-counts.ts';
 import type { MetricsRegistry } from '../../metrics/registry.ts';
 import { errorCodeOf } from '../../protocol/errors.ts';

@@ -1,11 +1,11 @@
-import { lagCostOf, lagOf, queueKeysOf } from '../../broker/groups/describe.ts';
-import { oldestTimeMs } from '../../broker/offsets/backlog.ts';
-import { BlockedKeySummary } from '../../broker/pop/by-key/blocked-keys.ts';
-import { countHeldByKeys } from '../../broker/pop/by-key/keyed-pops.ts';
-import { countInvisible, type Invisible } from '../../broker/pop/describe-pops.ts';
-import { postponedIn } from '../../broker/pop/settling/postponed.ts';
+import { queueIdOf, topicIdOf } from '../../broker/admin/topics/state/topics.ts';
+import { BlockedKeySummary } from '../../broker/jobs/pop/by-key/blocked-keys.ts';
+import { countHeldByKeys } from '../../broker/jobs/pop/by-key/keyed-pops.ts';
+import { countInvisible, type Invisible } from '../../broker/jobs/pop/describe-pops.ts';
+import { postponedIn } from '../../broker/jobs/pop/settling/postponed.ts';
 import type { BrokerStateMachine } from '../../broker/state/state-machine.ts';
-import { queueIdOf, topicIdOf } from '../../broker/topics/state/topics.ts';
+import { lagCostOf, lagOf, queueKeysOf } from '../../broker/streams/groups/describe.ts';
+import { oldestTimeMs } from '../../broker/streams/offsets/backlog.ts';
 import type { Scheduler } from '../../io/scheduler.ts';
 import { UnitBatch } from '../../log/indexes/consume-queue-types.ts';
 import { Progress } from './flows.ts';

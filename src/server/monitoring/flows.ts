@@ -4,8 +4,8 @@
  */
 
 import type { Budget, Task } from '../../base/task.ts';
-import type { GroupState } from '../../broker/groups/state/groups.ts';
-import { type QueueState, queueKey } from '../../broker/topics/state/topics.ts';
+import { type QueueState, queueKey } from '../../broker/admin/topics/state/topics.ts';
+import type { GroupState } from '../../broker/streams/groups/state/groups.ts';
 
 export interface Flow {
   readonly arrived: number;

@@ -1,8 +1,8 @@
 import type { Task } from '../../base/task.ts';
-import { groupLag } from '../../broker/groups/describe.ts';
-import type { GroupState } from '../../broker/groups/state/groups.ts';
 import type { HistorySource } from '../../broker/ports.ts';
 import type { BrokerStateMachine } from '../../broker/state/state-machine.ts';
+import { groupLag } from '../../broker/streams/groups/describe.ts';
+import type { GroupState } from '../../broker/streams/groups/state/groups.ts';
 import type { Clock, Timer } from '../../io/clock.ts';
 import type { Io } from '../../io/io.ts';
 import type { Scheduler } from '../../io/scheduler.ts';

@@ -1,6 +1,6 @@
 import { createHash, pbkdf2 } from 'node:crypto';
 import { promisify } from 'node:util';
-import type { AccessOptions } from '../../broker/access/logins.ts';
+import type { AccessOptions } from '../../broker/admin/access/logins.ts';
 import type { BrokerConfig } from '../../config.ts';
 import { BearerToken } from '../../gateway/bearer-token.ts';
 import type { Io } from '../../io/io.ts';

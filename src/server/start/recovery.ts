@@ -1,7 +1,7 @@
 /** The first phase of a server's start: opens the files, and recovers the log and the state. */
 
 import { assert } from '../../base/assert.ts';
-import { LevelOf } from '../../broker/settings/state/feature-level.ts';
+import { LevelOf } from '../../broker/admin/settings/state/feature-level.ts';
 import { BrokerStateMachine } from '../../broker/state/state-machine.ts';
 import { indexFileSizesFor } from '../../log/indexes/index-files.ts';
 import type { GroupMembership } from '../../replica/membership/membership.ts';

@@ -1,5 +1,5 @@
 /** The third phase of a server's start: the replica, and the background work on its log. */
-import { LOWEST_SERVED_LEVEL } from '../../broker/settings/state/feature-level.ts';
+import { LOWEST_SERVED_LEVEL } from '../../broker/admin/settings/state/feature-level.ts';
 import type { Raft } from '../../raft/raft.ts';
 import { majorityLossOf, type RecoverNote, removeRecoverNote } from '../../replica/membership/forced-recovery.ts';
 import type { Recovered } from '../../replica/recovery/recover.ts';

@@ -1,6 +1,6 @@
 import type { Archiver } from '../../archive/upload/archiver.ts';
-import { DISK_THRESHOLDS, usedPercent } from '../../broker/retention/disk-thresholds.ts';
 import type { BrokerStateMachine } from '../../broker/state/state-machine.ts';
+import { DISK_THRESHOLDS, usedPercent } from '../../broker/storage/retention/disk-thresholds.ts';
 import type { DiskSpace } from '../../io/disk.ts';
 import type { RaftStatus } from '../../protocol/operations/replicas.ts';
 import type { Replica } from '../../replica/replica.ts';

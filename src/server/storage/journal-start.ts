@@ -6,8 +6,9 @@
  * by hours. So until the feature level is raised, a new journal is built from only the newest segments.
  * It then keeps that beginning until retention passes it, and the histories of older jobs say that they are incomplete.
  */
-import type { Segments } from '../../broker/retention/state/segments.ts';
-import { LevelOf } from '../../broker/settings/state/feature-level.ts';
+
+import { LevelOf } from '../../broker/admin/settings/state/feature-level.ts';
+import type { Segments } from '../../broker/storage/retention/state/segments.ts';
 import { BLOCK_BYTES } from '../../log/layout.ts';
 
 export const MAX_FIRST_REPLAY_BYTES = 2 * 1024 ** 3;

@@ -1,5 +1,5 @@
-import { DISK_THRESHOLDS } from '../../broker/retention/disk-thresholds.ts';
-import { LevelOf } from '../../broker/settings/state/feature-level.ts';
+import { LevelOf } from '../../broker/admin/settings/state/feature-level.ts';
+import { DISK_THRESHOLDS } from '../../broker/storage/retention/disk-thresholds.ts';
 import type { BrokerConfig } from '../../config.ts';
 import type { SegmentReuse } from '../../log/segments/spare-segments.ts';
 

@@ -1,7 +1,7 @@
 import type { ArchivedSegment, History, HistoryStatus } from '../../archive/history.ts';
 import type { Chunk } from '../../archive/names.ts';
 import { type ArchivedGroup, ArchiveGap, ArchiveMismatch, type LogEnd, readLog } from '../../archive/read-log.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../broker/settings/state/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../broker/admin/settings/state/feature-level.ts';
 import type { Clock } from '../../io/clock.ts';
 import { type ObjectStore, type StoreError, UnreadableObject, unlessUnreadable } from '../../io/object-store.ts';
 import { LARGEST_GROUP_BYTES } from '../../log/group-codec.ts';

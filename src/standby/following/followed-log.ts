@@ -1,6 +1,6 @@
 import type { ArchivedGroup, LogEnd } from '../../archive/read-log.ts';
 import { LogWriter, runsOf } from '../../archive/restore/log-writer.ts';
-import { LevelOf } from '../../broker/settings/state/feature-level.ts';
+import { LevelOf } from '../../broker/admin/settings/state/feature-level.ts';
 import { encodeCommand } from '../../broker/state/commands.ts';
 import type { BrokerStateMachine } from '../../broker/state/state-machine.ts';
 import type { BrokerConfig } from '../../config.ts';

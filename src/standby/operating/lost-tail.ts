@@ -1,6 +1,6 @@
 import { History } from '../../archive/history.ts';
+import type { TopicState } from '../../broker/admin/topics/state/topics.ts';
 import type { BrokerStateMachine } from '../../broker/state/state-machine.ts';
-import type { TopicState } from '../../broker/topics/state/topics.ts';
 import type { ObjectStore } from '../../io/object-store.ts';
 import { ArchiveSource } from '../../reader/archive-source.ts';
 import { LogReplay, newestSnapshot } from '../../reader/log-replay.ts';

@@ -1,5 +1,5 @@
 import type { History, HistoryStatus } from '../../archive/history.ts';
-import { LevelOf } from '../../broker/settings/state/feature-level.ts';
+import { LevelOf } from '../../broker/admin/settings/state/feature-level.ts';
 import type { Clock } from '../../io/clock.ts';
 import { type ObjectStore, unlessUnreadable } from '../../io/object-store.ts';
 import { type GroupRecord, recordOf } from '../handover.ts';

@@ -1,10 +1,10 @@
+import { type QueueState, queueKey, type TopicState } from '../../broker/admin/topics/state/topics.ts';
 import { reachedIn } from '../../broker/jobs/job-state.ts';
+import { placeOf } from '../../broker/jobs/pop/state/pop-queue.ts';
 import { readsTopic } from '../../broker/jobs/state/worker-groups.ts';
-import { placeOf } from '../../broker/pop/state/pop-queue.ts';
-import { BROADCAST_PREFIX } from '../../broker/retention/backlog/state/backlogs.ts';
+import type { HalfMessage } from '../../broker/sending/transactions/state/half-messages.ts';
 import type { BrokerStateMachine } from '../../broker/state/state-machine.ts';
-import { type QueueState, queueKey, type TopicState } from '../../broker/topics/state/topics.ts';
-import type { HalfMessage } from '../../broker/transactions/state/half-messages.ts';
+import { BROADCAST_PREFIX } from '../../broker/storage/retention/backlog/state/backlogs.ts';
 import { dlqTopicOf, isDlqTopic } from '../../protocol/names.ts';
 import { heldMessages } from '../../reader/held-messages.ts';
 import type { Unit } from '../../reader/offline-state.ts';

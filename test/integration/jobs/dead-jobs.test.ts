@@ -1,6 +1,6 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { NewestJobs } from '../../../src/broker/dedup/newest-jobs.ts';
 import { Locator } from '../../../src/broker/jobs/lists/candidates.ts';
+import { NewestJobs } from '../../../src/broker/sending/dedup/newest-jobs.ts';
 import { ClientCore } from '../../../src/client/client-core.ts';
 import { encodeAfter } from '../../../src/client/results/after-list.ts';
 import { type DeadLetter, NonRetryableError, type PoppedMessage } from '../../../src/index.ts';

@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { PopDeliveries } from '../../../src/broker/pop/serving/deliveries.ts';
+import { PopDeliveries } from '../../../src/broker/jobs/pop/serving/deliveries.ts';
 import { PopSource } from '../../../src/client/pop/pop-source.ts';
 import { simulate } from './cluster.ts';
 

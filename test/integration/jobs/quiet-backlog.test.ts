@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { Reader } from '../../../src/broker/pull/reader.ts';
+import { Reader } from '../../../src/broker/streams/pull/reader.ts';
 import { BLOCK_BYTES } from '../../../src/log/layout.ts';
 import { simulate } from './cluster.ts';
 

@@ -1,7 +1,7 @@
 import { describe, expect, test, vi } from 'vitest';
 import { JobBatches } from '../../../src/broker/jobs/notes/job-batches.ts';
 import { NoteService } from '../../../src/broker/jobs/notes/service.ts';
-import { StoredEntries } from '../../../src/broker/search/stored-entries.ts';
+import { StoredEntries } from '../../../src/broker/storage/search/stored-entries.ts';
 import { topicsOf } from '../../../src/client/admin/topics/topic-admin.ts';
 import { openCore } from '../../../src/client/open-core.ts';
 import { NonRetryableError, type PoppedMessage } from '../../../src/index.ts';

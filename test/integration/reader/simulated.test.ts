@@ -1,6 +1,6 @@
 import { basename } from 'node:path';
 import { expect, test } from 'vitest';
-import { REFERENCE_BYTES } from '../../../src/broker/references/state/delivery.ts';
+import { REFERENCE_BYTES } from '../../../src/broker/sending/references/state/delivery.ts';
 import { type Disk, DiskError } from '../../../src/io/disk.ts';
 import { FRAME_BYTES, rowAt } from '../../../src/log/compression/frames.ts';
 import { baseOf, COMPRESSED, segmentName } from '../../../src/log/segments/segment.ts';

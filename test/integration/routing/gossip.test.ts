@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/admin/settings/state/feature-level.ts';
 import { DatagramCodec, type Opened } from '../../../src/routing/datagram.ts';
 import { MAX_MEMBERS, type MemberRow } from '../../../src/routing/member-table.ts';
 import { encodeBroker } from '../../../src/routing/record-codec.ts';

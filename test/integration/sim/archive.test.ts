@@ -2,7 +2,7 @@ import { PassThrough } from 'node:stream';
 import { describe, expect, test } from 'vitest';
 import type { Chunk } from '../../../src/archive/names.ts';
 import { type Verified, verifyHistory } from '../../../src/archive/verify.ts';
-import { usedPercent } from '../../../src/broker/retention/disk-thresholds.ts';
+import { usedPercent } from '../../../src/broker/storage/retention/disk-thresholds.ts';
 import type { Context } from '../../../src/cli/context.ts';
 import { replayHistory } from '../../../src/cli/messages/inspect.ts';
 import type { BrokerConfig } from '../../../src/config.ts';

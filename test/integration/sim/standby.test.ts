@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/admin/settings/state/feature-level.ts';
 import { StoreError } from '../../../src/io/object-store.ts';
 import { writeRecoverNote } from '../../../src/replica/membership/forced-recovery.ts';
 import { recordOf } from '../../../src/standby/handover.ts';

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/admin/settings/state/feature-level.ts';
 import { freeBasePort } from '../../../src/cli/local/local-ports.ts';
 import { LocalReplica } from '../../../src/cli/local/local-replica.ts';
 import { LedgerClient, type ReceivedMessage } from '../../../src/index.ts';

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { expect } from 'vitest';
 import { MAX_DELAY_MS } from '../../../src/base/delay-table.ts';
-import { bucketOf } from '../../../src/broker/delay/state/timer-wheel.ts';
+import { bucketOf } from '../../../src/broker/sending/delay/state/timer-wheel.ts';
 import type { LedgerClient } from '../../../src/index.ts';
 import { until } from '../e2e/test-cluster.ts';
 import { storedState } from './stored-state.ts';

@@ -1,8 +1,8 @@
 import { execFileSync } from 'node:child_process';
 import { DatabaseSync } from 'node:sqlite';
 import { expect } from 'vitest';
+import type { TopicState } from '../../../src/broker/admin/topics/state/topics.ts';
 import type { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
-import type { TopicState } from '../../../src/broker/topics/state/topics.ts';
 import { type JobHandler, type LedgerClient, SqliteOutcomes } from '../../../src/index.ts';
 import { cli } from '../../unit/cli/run.ts';
 import { drain, texts, until } from '../e2e/test-cluster.ts';

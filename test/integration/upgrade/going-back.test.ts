@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/admin/settings/state/feature-level.ts';
 import type { LocalReplica, ReplicaExit } from '../../../src/cli/local/local-replica.ts';
 import { LedgerClient } from '../../../src/index.ts';
 import type { Meta } from '../../../src/log/metadata/meta.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/admin/settings/state/feature-level.ts';
 import { LedgerClient } from '../../../src/index.ts';
 import type { LogReport } from '../../../src/reader/inspect.ts';
 import { cli } from '../../unit/cli/run.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/admin/settings/state/feature-level.ts';
 import { LedgerClient, type PoppedMessage } from '../../../src/index.ts';
 import { until } from '../e2e/test-cluster.ts';
 import { clientOf, NINTH_RELEASE, TODAYS_PROGRAM, unpackBuild } from './builds.ts';

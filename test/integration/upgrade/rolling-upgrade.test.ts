@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/admin/settings/state/feature-level.ts';
 import { LedgerClient } from '../../../src/index.ts';
 import { until } from '../e2e/test-cluster.ts';
 import { buildsForTests, clientOf, EIGHTH_RELEASE, NINTH_RELEASE, raiseWith, TODAYS_PROGRAM } from './builds.ts';

@@ -1,7 +1,7 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/admin/settings/state/feature-level.ts';
 import { LedgerClient } from '../../../src/index.ts';
 import { tempDisk } from '../../tools/support/temp-disk.ts';
 import { cli } from '../../unit/cli/run.ts';

@@ -1,4 +1,4 @@
-import { DeliveryEntry } from '../../../src/broker/references/state/delivery.ts';
+import { DeliveryEntry } from '../../../src/broker/sending/references/state/delivery.ts';
 import { type Command, decodeCommand } from '../../../src/broker/state/commands.ts';
 import type { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
 import { NodeDisk } from '../../../src/io/node/disk.ts';

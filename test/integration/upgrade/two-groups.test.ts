@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/admin/settings/state/feature-level.ts';
 import { JOURNAL_PAYLOAD_BYTES } from '../../../src/broker/jobs/events/state/journal.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
 import type { LocalReplica } from '../../../src/cli/local/local-replica.ts';
 import { LedgerClient, type PopConsumer, type PoppedMessage } from '../../../src/index.ts';
 import { NodeDisk } from '../../../src/io/node/disk.ts';

@@ -1,6 +1,6 @@
-import { type Backlog, Backlogs } from '../../../src/broker/retention/backlog/state/backlogs.ts';
-import { Drops } from '../../../src/broker/retention/backlog/state/drops.ts';
-import { BacklogPolicies } from '../../../src/broker/retention/backlog/state/policies.ts';
+import { type Backlog, Backlogs } from '../../../src/broker/storage/retention/backlog/state/backlogs.ts';
+import { Drops } from '../../../src/broker/storage/retention/backlog/state/drops.ts';
+import { BacklogPolicies } from '../../../src/broker/storage/retention/backlog/state/policies.ts';
 import { isDlqTopic } from '../../../src/protocol/names.ts';
 import { SHORT_LOG, YOUNG_LOG } from '../workloads/workload.ts';
 import { type Canary, patch } from './canary.ts';

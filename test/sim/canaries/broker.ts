@@ -1,7 +1,7 @@
-import { Groups } from '../../../src/broker/groups/state/groups.ts';
-import { Producers } from '../../../src/broker/produce/state/producers.ts';
+import { queueKey } from '../../../src/broker/admin/topics/state/topics.ts';
+import { Producers } from '../../../src/broker/sending/produce/state/producers.ts';
 import { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
-import { queueKey } from '../../../src/broker/topics/state/topics.ts';
+import { Groups } from '../../../src/broker/streams/groups/state/groups.ts';
 import { SendQueue } from '../../../src/client/producing/send-queue.ts';
 import { StoredConsumeQueue } from '../../../src/log/indexes/consume-queue.ts';
 import { type AppliedEntry, EntryType } from '../../../src/replica/types.ts';

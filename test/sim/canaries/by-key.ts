@@ -1,5 +1,5 @@
-import { KeyIndex } from '../../../src/broker/pop/by-key/key-index.ts';
-import type { Checkpoint } from '../../../src/broker/pop/state/checkpoints.ts';
+import { KeyIndex } from '../../../src/broker/jobs/pop/by-key/key-index.ts';
+import type { Checkpoint } from '../../../src/broker/jobs/pop/state/checkpoints.ts';
 import { type Canary, patch } from './canary.ts';
 
 export const BY_KEY_CANARIES: readonly Canary[] = [

@@ -1,4 +1,4 @@
-import { Groups } from '../../../src/broker/groups/state/groups.ts';
+import { Groups } from '../../../src/broker/streams/groups/state/groups.ts';
 import { BrokerOffsetStore } from '../../../src/client/consuming/broker-offset-store.ts';
 import type { OffsetOwner, StoredOffset } from '../../../src/client/consuming/offset-store.ts';
 import { ProcessQueue } from '../../../src/client/consuming/process-queue.ts';

@@ -1,6 +1,6 @@
-import { GroupControls } from '../../../src/broker/controls/state/group-controls.ts';
-import { LimitShare } from '../../../src/broker/controls/state/limit-share.ts';
-import { PopTable } from '../../../src/broker/pop/state/pop-table.ts';
+import { GroupControls } from '../../../src/broker/jobs/controls/state/group-controls.ts';
+import { LimitShare } from '../../../src/broker/jobs/controls/state/limit-share.ts';
+import { PopTable } from '../../../src/broker/jobs/pop/state/pop-table.ts';
 import { type Canary, patch } from './canary.ts';
 
 /** Confirms commands of this type without applying them. */

@@ -1,5 +1,5 @@
-import { DedupKeys } from '../../../src/broker/dedup/state/dedup-keys.ts';
-import { KeyTable } from '../../../src/broker/dedup/state/key-table.ts';
+import { DedupKeys } from '../../../src/broker/sending/dedup/state/dedup-keys.ts';
+import { KeyTable } from '../../../src/broker/sending/dedup/state/key-table.ts';
 import type { AppliedEntry } from '../../../src/replica/types.ts';
 import { type Canary, patch } from './canary.ts';
 

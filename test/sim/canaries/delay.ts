@@ -1,6 +1,6 @@
-import { TimerWheel } from '../../../src/broker/delay/state/timer-wheel.ts';
-import { Timers } from '../../../src/broker/delay/state/timers.ts';
-import { PendingCommands } from '../../../src/broker/proposals/pending-commands.ts';
+import { PendingCommands } from '../../../src/broker/requests/proposals/pending-commands.ts';
+import { TimerWheel } from '../../../src/broker/sending/delay/state/timer-wheel.ts';
+import { Timers } from '../../../src/broker/sending/delay/state/timers.ts';
 import type { Command } from '../../../src/broker/state/commands.ts';
 import { CommitLog } from '../../../src/log/commit-log.ts';
 import { type Canary, patch } from './canary.ts';

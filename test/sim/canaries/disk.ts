@@ -1,4 +1,4 @@
-import { Producers } from '../../../src/broker/produce/state/producers.ts';
+import { Producers } from '../../../src/broker/sending/produce/state/producers.ts';
 import type { DiskFile } from '../../../src/io/disk.ts';
 import type { Io } from '../../../src/io/io.ts';
 import { HardStateFile, type StoredHardState } from '../../../src/log/metadata/hard-state.ts';

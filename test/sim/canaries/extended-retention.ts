@@ -1,5 +1,8 @@
-import { type RetentionPlan, RetentionPlanner } from '../../../src/broker/retention/extended/retention-planner.ts';
-import { RetainedMessages } from '../../../src/broker/retention/extended/state/retained-messages.ts';
+import {
+  type RetentionPlan,
+  RetentionPlanner,
+} from '../../../src/broker/storage/retention/extended/retention-planner.ts';
+import { RetainedMessages } from '../../../src/broker/storage/retention/extended/state/retained-messages.ts';
 import { SHORT_LOG } from '../workloads/workload.ts';
 import { type AnyMethod, type Canary, patch } from './canary.ts';
 

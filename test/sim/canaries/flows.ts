@@ -1,7 +1,7 @@
 import { Outcomes } from '../../../src/broker/jobs/ends/outcomes.ts';
 import { Sleepers } from '../../../src/broker/jobs/flows/sleepers.ts';
 import { NoteTable } from '../../../src/broker/jobs/notes/state/notes.ts';
-import { PopTable } from '../../../src/broker/pop/state/pop-table.ts';
+import { PopTable } from '../../../src/broker/jobs/pop/state/pop-table.ts';
 import type { PlainCommand } from '../../../src/broker/state/commands.ts';
 import { ClientCore } from '../../../src/client/client-core.ts';
 import { Op, type RequestBody, type ResponseBody } from '../../../src/protocol/operations.ts';

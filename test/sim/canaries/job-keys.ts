@@ -1,7 +1,7 @@
-import { JobKeys } from '../../../src/broker/dedup/state/job-keys.ts';
-import { PopQueue } from '../../../src/broker/pop/state/pop-queue.ts';
-import { Retries } from '../../../src/broker/retries/state/retries.ts';
-import { RetryGuard } from '../../../src/broker/retries/state/retry-guard.ts';
+import { PopQueue } from '../../../src/broker/jobs/pop/state/pop-queue.ts';
+import { JobKeys } from '../../../src/broker/sending/dedup/state/job-keys.ts';
+import { Retries } from '../../../src/broker/streams/retries/state/retries.ts';
+import { RetryGuard } from '../../../src/broker/streams/retries/state/retry-guard.ts';
 import { RetryDrop } from '../../../src/protocol/letter-retry.ts';
 import type { AppliedEntry } from '../../../src/replica/types.ts';
 import { type Canary, patch } from './canary.ts';

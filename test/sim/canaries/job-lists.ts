@@ -1,6 +1,6 @@
-import { Cancellations } from '../../../src/broker/delay/state/cancellations.ts';
 import { JobListService } from '../../../src/broker/jobs/lists/service.ts';
-import type { Session } from '../../../src/broker/session.ts';
+import type { Session } from '../../../src/broker/requests/session.ts';
+import { Cancellations } from '../../../src/broker/sending/delay/state/cancellations.ts';
 import type { RequestBody } from '../../../src/protocol/operations.ts';
 import { type Canary, patch } from './canary.ts';
 

@@ -1,4 +1,4 @@
-import { QueueLocks } from '../../../src/broker/groups/state/queue-locks.ts';
+import { QueueLocks } from '../../../src/broker/streams/groups/state/queue-locks.ts';
 import { type Canary, patch, together } from './canary.ts';
 
 /** Applies the commands of this type to all locks, however recent their renewal is. */

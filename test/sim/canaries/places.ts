@@ -1,5 +1,5 @@
-import { Segments } from '../../../src/broker/retention/state/segments.ts';
 import { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
+import { Segments } from '../../../src/broker/storage/retention/state/segments.ts';
 import { SnapshotStore } from '../../../src/log/metadata/snapshot-store.ts';
 import { interruptedTrim, longLog } from '../place-scenarios.ts';
 import { type Canary, patch } from './canary.ts';

@@ -1,4 +1,4 @@
-import { DeathCounts } from '../../../src/broker/groups/state/death-counts.ts';
+import { DeathCounts } from '../../../src/broker/streams/groups/state/death-counts.ts';
 import { type Canary, patch } from './canary.ts';
 
 export const POISON_CANARIES: readonly Canary[] = [

@@ -1,6 +1,6 @@
-import { Checkpoint } from '../../../src/broker/pop/state/checkpoints.ts';
-import { PopQueue } from '../../../src/broker/pop/state/pop-queue.ts';
-import { PopTable } from '../../../src/broker/pop/state/pop-table.ts';
+import { Checkpoint } from '../../../src/broker/jobs/pop/state/checkpoints.ts';
+import { PopQueue } from '../../../src/broker/jobs/pop/state/pop-queue.ts';
+import { PopTable } from '../../../src/broker/jobs/pop/state/pop-table.ts';
 import type { PlainCommand } from '../../../src/broker/state/commands.ts';
 import { type Canary, patch } from './canary.ts';
 

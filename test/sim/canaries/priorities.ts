@@ -1,4 +1,4 @@
-import { PopSearch } from '../../../src/broker/pop/serving/search.ts';
+import { PopSearch } from '../../../src/broker/jobs/pop/serving/search.ts';
 import { type Canary, patch } from './canary.ts';
 
 export const PRIORITY_CANARIES: readonly Canary[] = [

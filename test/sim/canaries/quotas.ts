@@ -1,5 +1,5 @@
-import { QuotaMeters } from '../../../src/broker/quotas/quota-meters.ts';
-import { Quotas } from '../../../src/broker/quotas/state.ts';
+import { QuotaMeters } from '../../../src/broker/sending/quotas/quota-meters.ts';
+import { Quotas } from '../../../src/broker/sending/quotas/state.ts';
 import { type Canary, MANY_SNAPSHOTS, patch } from './canary.ts';
 
 export const QUOTA_CANARIES: readonly Canary[] = [

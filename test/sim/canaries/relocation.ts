@@ -1,4 +1,4 @@
-import { RelocatedBatches } from '../../../src/broker/retention/relocation/state/relocated-batches.ts';
+import { RelocatedBatches } from '../../../src/broker/storage/retention/relocation/state/relocated-batches.ts';
 import { SHORT_LOG } from '../workloads/workload.ts';
 import { type Canary, patch } from './canary.ts';
 

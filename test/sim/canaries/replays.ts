@@ -1,4 +1,4 @@
-import { Retries } from '../../../src/broker/retries/state/retries.ts';
+import { Retries } from '../../../src/broker/streams/retries/state/retries.ts';
 import { type AnyMethod, type Canary, MANY_SNAPSHOTS, patch } from './canary.ts';
 
 export const REPLAY_CANARIES: readonly Canary[] = [

@@ -1,4 +1,4 @@
-import { LetterReasons } from '../../../src/broker/retries/letter-reasons.ts';
+import { LetterReasons } from '../../../src/broker/streams/retries/letter-reasons.ts';
 import { Patience } from '../../../src/client/pop/patience.ts';
 import { Renewal } from '../../../src/client/pop/renewal.ts';
 import { simulate } from '../../integration/jobs/cluster.ts';

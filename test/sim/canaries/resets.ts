@@ -1,5 +1,5 @@
-import { Groups } from '../../../src/broker/groups/state/groups.ts';
-import { queueKey } from '../../../src/broker/topics/state/topics.ts';
+import { queueKey } from '../../../src/broker/admin/topics/state/topics.ts';
+import { Groups } from '../../../src/broker/streams/groups/state/groups.ts';
 import { type Canary, patch } from './canary.ts';
 
 type Reset = [group: string, topicId: number, queueId: number, offset: number, index: number];

@@ -1,5 +1,5 @@
-import { Timers } from '../../../src/broker/delay/state/timers.ts';
-import { Retries } from '../../../src/broker/retries/state/retries.ts';
+import { Timers } from '../../../src/broker/sending/delay/state/timers.ts';
+import { Retries } from '../../../src/broker/streams/retries/state/retries.ts';
 import { type Canary, patch } from './canary.ts';
 
 export const RETRY_CANARIES: readonly Canary[] = [

@@ -1,4 +1,4 @@
-import { Schedules } from '../../../src/broker/schedules/state/schedules.ts';
+import { Schedules } from '../../../src/broker/sending/schedules/state/schedules.ts';
 import { type Canary, patch } from './canary.ts';
 
 export const SCHEDULE_CANARIES: readonly Canary[] = [

@@ -1,6 +1,6 @@
 import { Broker } from '../../../src/broker/broker.ts';
 import { Leadership } from '../../../src/broker/context.ts';
-import { OffsetShift } from '../../../src/broker/shift/state.ts';
+import { OffsetShift } from '../../../src/broker/storage/shift/state.ts';
 import { LogCopy } from '../../../src/standby/following/log-copy.ts';
 import type { Takeover } from '../../../src/standby/handover.ts';
 import { lostEnd } from '../standby/lost-end.ts';

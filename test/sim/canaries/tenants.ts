@@ -1,6 +1,6 @@
-import { LimitShare } from '../../../src/broker/controls/state/limit-share.ts';
-import { Key, NO_KEY } from '../../../src/broker/pop/by-key/key.ts';
-import { KeyIndex } from '../../../src/broker/pop/by-key/key-index.ts';
+import { LimitShare } from '../../../src/broker/jobs/controls/state/limit-share.ts';
+import { Key, NO_KEY } from '../../../src/broker/jobs/pop/by-key/key.ts';
+import { KeyIndex } from '../../../src/broker/jobs/pop/by-key/key-index.ts';
 import { PoppedDelivery } from '../../../src/client/pop/popped-delivery.ts';
 import type { TopicLimit } from '../../../src/protocol/operations/group-controls.ts';
 import { type Canary, patch, patchGetter } from './canary.ts';

@@ -1,4 +1,4 @@
-import { Topics } from '../../../src/broker/topics/state/topics.ts';
+import { Topics } from '../../../src/broker/admin/topics/state/topics.ts';
 import type { TopicRecord } from '../../../src/routing/records.ts';
 import { type Canary, patch } from './canary.ts';
 

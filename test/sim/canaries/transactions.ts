@@ -1,6 +1,6 @@
-import { Timers } from '../../../src/broker/delay/state/timers.ts';
-import { HalfMessages } from '../../../src/broker/transactions/state/half-messages.ts';
-import { TransactionChecks } from '../../../src/broker/transactions/transaction-checks.ts';
+import { Timers } from '../../../src/broker/sending/delay/state/timers.ts';
+import { HalfMessages } from '../../../src/broker/sending/transactions/state/half-messages.ts';
+import { TransactionChecks } from '../../../src/broker/sending/transactions/transaction-checks.ts';
 import { type Canary, patch } from './canary.ts';
 
 export const TRANSACTION_CANARIES: readonly Canary[] = [

@@ -1,5 +1,5 @@
-import { Logins } from '../../../src/broker/access/logins.ts';
-import { Users } from '../../../src/broker/access/state/users.ts';
+import { Logins } from '../../../src/broker/admin/access/logins.ts';
+import { Users } from '../../../src/broker/admin/access/state/users.ts';
 import type { StreamConnection } from '../../../src/io/net.ts';
 import { PeerLink } from '../../../src/replica/peers/peer-link.ts';
 import { type Canary, MANY_SNAPSHOTS, patch } from './canary.ts';

@@ -7,11 +7,16 @@
  * either: a message that was deleted as finished stays owed, and the workloads require that a consumer has had it.
  */
 
-import type { GroupState } from '../../../src/broker/groups/state/groups.ts';
-import { TRIM_COMMANDS } from '../../../src/broker/retention/state/commands.ts';
+import {
+  type QueueState,
+  queueKey,
+  type TopicState,
+  topicIdOf,
+} from '../../../src/broker/admin/topics/state/topics.ts';
 import { type Command, decodeCommand } from '../../../src/broker/state/commands.ts';
 import type { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
-import { type QueueState, queueKey, type TopicState, topicIdOf } from '../../../src/broker/topics/state/topics.ts';
+import { TRIM_COMMANDS } from '../../../src/broker/storage/retention/state/commands.ts';
+import type { GroupState } from '../../../src/broker/streams/groups/state/groups.ts';
 import type { BrokerConfig } from '../../../src/config.ts';
 import { dlqTopicOf, isDlqTopic, retryTopicOf } from '../../../src/protocol/names.ts';
 import { type AppliedEntry, EntryType } from '../../../src/replica/types.ts';

@@ -2,10 +2,11 @@
  * Reads the deliveries of fair groups from the log of one broker group. It shares no code with the leader's index of
  * keys.
  */
-import { type Checkpoint, Phase, releasedId } from '../../../src/broker/pop/state/checkpoints.ts';
+
+import type { TopicState } from '../../../src/broker/admin/topics/state/topics.ts';
+import { type Checkpoint, Phase, releasedId } from '../../../src/broker/jobs/pop/state/checkpoints.ts';
 import { type Command, decodeCommand, type PlainCommand } from '../../../src/broker/state/commands.ts';
 import type { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
-import type { TopicState } from '../../../src/broker/topics/state/topics.ts';
 import { findMessageProperty } from '../../../src/protocol/batch-keys.ts';
 import type { KeyLimit } from '../../../src/protocol/operations/group-controls.ts';
 import { Property } from '../../../src/protocol/properties.ts';

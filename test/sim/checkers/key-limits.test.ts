@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { Checkpoint, Phase, type PhaseNumber } from '../../../src/broker/pop/state/checkpoints.ts';
+import { Checkpoint, Phase, type PhaseNumber } from '../../../src/broker/jobs/pop/state/checkpoints.ts';
 import type { KeyLimit } from '../../../src/protocol/operations/group-controls.ts';
 import type { AppliedEntry } from '../../../src/replica/types.ts';
 import type { Job, Step } from './fair-log.ts';

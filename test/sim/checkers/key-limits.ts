@@ -1,5 +1,5 @@
+import { Phase } from '../../../src/broker/jobs/pop/state/checkpoints.ts';
 import { StateLimits } from '../../../src/broker/limits.ts';
-import { Phase } from '../../../src/broker/pop/state/checkpoints.ts';
 import type { KeyLimit } from '../../../src/protocol/operations/group-controls.ts';
 import type { PopReceiptFields } from '../../../src/protocol/operations/pops.ts';
 import type { Job, Step } from './fair-log.ts';

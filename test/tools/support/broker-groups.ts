@@ -1,5 +1,5 @@
-import type { AccessOptions } from '../../../src/broker/access/logins.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
+import type { AccessOptions } from '../../../src/broker/admin/access/logins.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/admin/settings/state/feature-level.ts';
 import type { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
 import type { GroupPort } from '../../../src/client/admin/group-port.ts';
 import type { Reply } from '../../../src/client/client-core.ts';

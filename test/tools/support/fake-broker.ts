@@ -1,11 +1,11 @@
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/admin/settings/state/feature-level.ts';
+import type { SettingName } from '../../../src/broker/admin/settings/state/settings.ts';
 import { Broker, type BrokerOptions } from '../../../src/broker/broker.ts';
 import type { BrokerLimits } from '../../../src/broker/limits.ts';
 import { DEFAULT_BROKER_LIMITS } from '../../../src/broker/limits.ts';
 import type { BrokerMetrics } from '../../../src/broker/ports.ts';
 import { NO_METRICS } from '../../../src/broker/ports.ts';
-import type { Request } from '../../../src/broker/session.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
-import type { SettingName } from '../../../src/broker/settings/state/settings.ts';
+import type { Request } from '../../../src/broker/requests/session.ts';
 import { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
 import { TurnScheduler } from '../../../src/io/turn-scheduler.ts';
 import type { EventFields } from '../../../src/metrics/events.ts';

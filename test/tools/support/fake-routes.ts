@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
+import { routeOfRecord } from '../../../src/broker/admin/topics/state/topic-records.ts';
 import type { OwnRoutes } from '../../../src/broker/ports.ts';
-import { routeOfRecord } from '../../../src/broker/topics/state/topic-records.ts';
 import type { BrokerRoute, RouteResponse, TopicRoute } from '../../../src/protocol/operations/routes.ts';
 import type { TopicRecord } from '../../../src/routing/records.ts';
 import type { RouteChange, RouteListener } from '../../../src/routing/routing.ts';

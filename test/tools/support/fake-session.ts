@@ -1,6 +1,6 @@
 import { atOnce, NO_LIMIT } from '../../../src/base/task.ts';
-import type { Identity } from '../../../src/broker/access/identity.ts';
-import type { LargeBody, Session } from '../../../src/broker/session.ts';
+import type { Identity } from '../../../src/broker/admin/access/identity.ts';
+import type { LargeBody, Session } from '../../../src/broker/requests/session.ts';
 import type { ErrorCode } from '../../../src/protocol/errors.ts';
 import type { ItemErrors } from '../../../src/protocol/item-errors.ts';
 import type { Pushes, PushKindNumber, RequestOp, Responses } from '../../../src/protocol/operations.ts';

@@ -1,7 +1,7 @@
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/admin/settings/state/feature-level.ts';
+import { TopicReconciler } from '../../../src/broker/admin/topics/topic-reconciler.ts';
 import { type BrokerContext, Leadership } from '../../../src/broker/context.ts';
-import type { PendingCommands } from '../../../src/broker/proposals/pending-commands.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
-import { TopicReconciler } from '../../../src/broker/topics/topic-reconciler.ts';
+import type { PendingCommands } from '../../../src/broker/requests/proposals/pending-commands.ts';
 import type { Scheduler } from '../../../src/io/scheduler.ts';
 import type { AppliedTopic, TopicRecord } from '../../../src/routing/records.ts';
 import { countingScheduler } from './counting-scheduler.ts';

@@ -1,7 +1,7 @@
 /** Bodies of `topicPut` for the topics of a fake broker, as a client plans them from the present record. */
 import { assert } from '../../../src/base/assert.ts';
+import { versionAfter } from '../../../src/broker/admin/topics/state/topic-records.ts';
 import type { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
-import { versionAfter } from '../../../src/broker/topics/state/topic-records.ts';
 import type { RequestBody } from '../../../src/protocol/operations.ts';
 
 type TopicPut = RequestBody<'topicPut'>;

@@ -1,5 +1,5 @@
+import type { SettingName } from '../../../src/broker/admin/settings/state/settings.ts';
 import type { BrokerLimits } from '../../../src/broker/limits.ts';
-import type { SettingName } from '../../../src/broker/settings/state/settings.ts';
 import { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
 import { errorCodeOf } from '../../../src/protocol/errors.ts';
 import { formatMessageId } from '../../../src/protocol/message-id.ts';

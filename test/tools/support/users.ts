@@ -1,4 +1,4 @@
-import type { Users } from '../../../src/broker/access/state/users.ts';
+import type { Users } from '../../../src/broker/admin/access/state/users.ts';
 import type { PackedUser, UserRecord } from '../../../src/protocol/access/user.ts';
 
 /** A record without passwords; `more` replaces fields. */

@@ -3,11 +3,11 @@
 import { expect, test, vi } from 'vitest';
 import { apply, entryOf, NOW_MS, queuesOf, stateWith, times } from '../../../bench/turns/states.ts';
 import { atOnce, NO_LIMIT } from '../../../src/base/task.ts';
-import { consumedUpTo } from '../../../src/broker/retention/disk-thresholds.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
-import { removeTopic } from '../../../src/broker/topics/state/topic-keys.ts';
-import { queueKey, type TopicState } from '../../../src/broker/topics/state/topics.ts';
-import { ProducerSessions } from '../../../src/broker/transactions/producer-sessions.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/admin/settings/state/feature-level.ts';
+import { removeTopic } from '../../../src/broker/admin/topics/state/topic-keys.ts';
+import { queueKey, type TopicState } from '../../../src/broker/admin/topics/state/topics.ts';
+import { ProducerSessions } from '../../../src/broker/sending/transactions/producer-sessions.ts';
+import { consumedUpTo } from '../../../src/broker/storage/retention/disk-thresholds.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { countingScheduler } from '../../tools/support/counting-scheduler.ts';
 import { BrokerHarness, makeBatch } from '../../tools/support/fake-broker.ts';

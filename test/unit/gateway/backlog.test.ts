@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, test } from 'vitest';
-import type { Request, RequestHandler, Session } from '../../../src/broker/session.ts';
+import type { Request, RequestHandler, Session } from '../../../src/broker/requests/session.ts';
 import type { GatewayLimits } from '../../../src/gateway/limits.ts';
 import { NativeGateway } from '../../../src/gateway/native.ts';
 import { NodeClock } from '../../../src/io/node/clock.ts';

@@ -1,8 +1,8 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, test, vi } from 'vitest';
 import { times } from '../../../bench/turns/states.ts';
-import type { Session } from '../../../src/broker/session.ts';
-import type { QueueState } from '../../../src/broker/topics/state/topics.ts';
+import type { QueueState } from '../../../src/broker/admin/topics/state/topics.ts';
+import type { Session } from '../../../src/broker/requests/session.ts';
 import { LargeResponses, MAX_UNFINISHED_FRAMES } from '../../../src/gateway/large-frames.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { makeBatch } from '../../tools/support/fake-broker.ts';

@@ -1,5 +1,5 @@
 import { vi } from 'vitest';
-import type { Session } from '../../../src/broker/session.ts';
+import type { Session } from '../../../src/broker/requests/session.ts';
 import type { GatewayLimits } from '../../../src/gateway/limits.ts';
 import { NativeGateway } from '../../../src/gateway/native.ts';
 import { decodeBrokerFrame, encodeRequest } from '../../../src/protocol/frame.ts';

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
-import type { AccessMode } from '../../../src/broker/access/access.ts';
-import { Accounts, type UserTable } from '../../../src/broker/access/accounts.ts';
-import { EXTERNAL, Logins } from '../../../src/broker/access/logins.ts';
-import type { BrokerHello, Session } from '../../../src/broker/session.ts';
+import type { AccessMode } from '../../../src/broker/admin/access/access.ts';
+import { Accounts, type UserTable } from '../../../src/broker/admin/access/accounts.ts';
+import { EXTERNAL, Logins } from '../../../src/broker/admin/access/logins.ts';
+import type { BrokerHello, Session } from '../../../src/broker/requests/session.ts';
 import { Login } from '../../../src/client/login.ts';
 import type { GatewayLimits } from '../../../src/gateway/limits.ts';
 import { NativeGateway } from '../../../src/gateway/native.ts';

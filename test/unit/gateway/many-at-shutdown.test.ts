@@ -2,7 +2,7 @@
 
 import { setImmediate as promisesRun } from 'node:timers/promises';
 import { expect, test, vi } from 'vitest';
-import type { RequestHandler, Session } from '../../../src/broker/session.ts';
+import type { RequestHandler, Session } from '../../../src/broker/requests/session.ts';
 import { ClientSession } from '../../../src/gateway/client-session.ts';
 import { NativeGateway } from '../../../src/gateway/native.ts';
 import { decodeBrokerFrame, encodeRequest } from '../../../src/protocol/frame.ts';

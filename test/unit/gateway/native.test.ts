@@ -1,6 +1,6 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import type { BrokerHello, Request, RequestHandler, Session } from '../../../src/broker/session.ts';
+import type { BrokerHello, Request, RequestHandler, Session } from '../../../src/broker/requests/session.ts';
 import type { GatewayLimits } from '../../../src/gateway/limits.ts';
 import { NativeGateway } from '../../../src/gateway/native.ts';
 import { NodeClock } from '../../../src/io/node/clock.ts';

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest';
-import { scopedKeyHash } from '../../../src/broker/dedup/state/indexed-keys.ts';
 import { batchesOf, ResultBatch, resultKey } from '../../../src/broker/jobs/kept-results/result-batch.ts';
 import { listHash } from '../../../src/broker/jobs/kept-results/state.ts';
-import { hasMoveMark, isMovedJob, markAsMoved } from '../../../src/broker/moves/state/moved-batch.ts';
+import { hasMoveMark, isMovedJob, markAsMoved } from '../../../src/broker/rescaling/moves/state/moved-batch.ts';
+import { scopedKeyHash } from '../../../src/broker/sending/dedup/state/indexed-keys.ts';
 import { errorCodeOf } from '../../../src/protocol/errors.ts';
 import { LARGE_RESULTS_TOPIC, RESULTS_TOPIC } from '../../../src/protocol/names.ts';
 import { Property } from '../../../src/protocol/properties.ts';

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { filterOf, filterOfIds, idsOfFilter, mayHave } from '../../../src/broker/seals/state/key-filter.ts';
+import { filterOf, filterOfIds, idsOfFilter, mayHave } from '../../../src/broker/rescaling/seals/state/key-filter.ts';
 import { ByteReader, ByteWriter } from '../../../src/routing/byte-cursor.ts';
 import { DatagramType } from '../../../src/routing/datagram.ts';
 import { type Hint, JobHints } from '../../../src/routing/job-hints.ts';

@@ -1,5 +1,5 @@
 import { expect } from 'vitest';
-import { WHOLE_BATCH } from '../../../src/broker/references/state/delivery.ts';
+import { WHOLE_BATCH } from '../../../src/broker/sending/references/state/delivery.ts';
 import { EntryType } from '../../../src/replica/types.ts';
 import { TOPIC_ID } from './state-5.ts';
 import { Level10Entries } from './state-10.ts';

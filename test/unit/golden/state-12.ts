@@ -1,7 +1,7 @@
 import { expect } from 'vitest';
-import { msgIdOf } from '../../../src/broker/dedup/state/indexed-keys.ts';
-import { LEFT_TOPIC_ID, markAsMoved } from '../../../src/broker/moves/state/moved-batch.ts';
-import { WHOLE_BATCH } from '../../../src/broker/references/state/delivery.ts';
+import { LEFT_TOPIC_ID, markAsMoved } from '../../../src/broker/rescaling/moves/state/moved-batch.ts';
+import { msgIdOf } from '../../../src/broker/sending/dedup/state/indexed-keys.ts';
+import { WHOLE_BATCH } from '../../../src/broker/sending/references/state/delivery.ts';
 import { RESULTS_TOPIC } from '../../../src/protocol/names.ts';
 import { BatchFlag } from '../../../src/protocol/record-batch.ts';
 import { EntryType } from '../../../src/replica/types.ts';

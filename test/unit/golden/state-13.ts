@@ -1,7 +1,7 @@
 import { expect } from 'vitest';
 import { MAX_SEND_DELAY_MS } from '../../../src/base/delay-table.ts';
-import { bucketOf } from '../../../src/broker/delay/state/timer-wheel.ts';
-import { WHOLE_BATCH } from '../../../src/broker/references/state/delivery.ts';
+import { bucketOf } from '../../../src/broker/sending/delay/state/timer-wheel.ts';
+import { WHOLE_BATCH } from '../../../src/broker/sending/references/state/delivery.ts';
 import { BatchFlag } from '../../../src/protocol/record-batch.ts';
 import { EntryType } from '../../../src/replica/types.ts';
 import { Level12Entries } from './state-12.ts';

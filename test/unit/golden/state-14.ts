@@ -1,7 +1,7 @@
 import { expect } from 'vitest';
-import { Phase } from '../../../src/broker/pop/state/checkpoints.ts';
-import { WHOLE_BATCH } from '../../../src/broker/references/state/delivery.ts';
-import type { TopicState } from '../../../src/broker/topics/state/topics.ts';
+import type { TopicState } from '../../../src/broker/admin/topics/state/topics.ts';
+import { Phase } from '../../../src/broker/jobs/pop/state/checkpoints.ts';
+import { WHOLE_BATCH } from '../../../src/broker/sending/references/state/delivery.ts';
 import { dedupProperties } from '../../../src/protocol/dedup.ts';
 import { Property } from '../../../src/protocol/properties.ts';
 import { EntryType } from '../../../src/replica/types.ts';

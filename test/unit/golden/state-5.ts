@@ -1,5 +1,9 @@
 import { expect } from 'vitest';
-import { type DeliveryReference, encodeDelivery, WHOLE_BATCH } from '../../../src/broker/references/state/delivery.ts';
+import {
+  type DeliveryReference,
+  encodeDelivery,
+  WHOLE_BATCH,
+} from '../../../src/broker/sending/references/state/delivery.ts';
 import { type Command, encodeCommand } from '../../../src/broker/state/commands.ts';
 import type { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
 import { BatchFlag, batchChecksum } from '../../../src/protocol/record-batch.ts';

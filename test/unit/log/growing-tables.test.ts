@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { FIRST_RING_SLOTS } from '../../../src/base/ring.ts';
-import { PendingSends, type SendGather } from '../../../src/broker/produce/pending-sends.ts';
-import type { Session } from '../../../src/broker/session.ts';
+import type { Session } from '../../../src/broker/requests/session.ts';
+import { PendingSends, type SendGather } from '../../../src/broker/sending/produce/pending-sends.ts';
 import { TailChain } from '../../../src/log/tail-chain.ts';
 import { GroupIndex } from '../../../src/raft/group-index.ts';
 

@@ -1,5 +1,5 @@
 import { History } from '../../../src/archive/history.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/admin/settings/state/feature-level.ts';
 import type { ObjectStore } from '../../../src/io/object-store.ts';
 import { BLOCK_BYTES } from '../../../src/log/layout.ts';
 import type { LogSource, SourceGroup } from '../../../src/reader/source.ts';

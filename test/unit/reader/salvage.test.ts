@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { readU32 } from '../../../src/base/bytes.ts';
-import { encodeDelivery, WHOLE_BATCH } from '../../../src/broker/references/state/delivery.ts';
+import { encodeDelivery, WHOLE_BATCH } from '../../../src/broker/sending/references/state/delivery.ts';
 import { type Command, encodeCommand } from '../../../src/broker/state/commands.ts';
 import { LineMaker } from '../../../src/cli/messages/message-line.ts';
 import { readGroupHeader } from '../../../src/log/group-codec.ts';

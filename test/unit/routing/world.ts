@@ -1,4 +1,4 @@
-import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/settings/state/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/admin/settings/state/feature-level.ts';
 import type { Clock, Timer } from '../../../src/io/clock.ts';
 import { type DatagramHandler, type DatagramSocket, MAX_DATAGRAM_BYTES } from '../../../src/io/net.ts';
 import type { Random } from '../../../src/io/random.ts';

@@ -1,9 +1,9 @@
 import { parseMessageId } from '../../../protocol/message-id.ts';
 import { isUnfinished } from '../../../protocol/operations/jobs.ts';
 import type { EndOfJob } from '../../../protocol/operations/notes.ts';
+import type { TopicState } from '../../admin/topics/state/topics.ts';
 import type { BrokerContext } from '../../context.ts';
-import type { Reader } from '../../pull/reader.ts';
-import type { TopicState } from '../../topics/state/topics.ts';
+import type { Reader } from '../../streams/pull/reader.ts';
 import { LetterFailures } from '../failures.ts';
 import { isForgotten, type JobStates, type State } from '../job-state.ts';
 import { earlyLossReason } from '../kept-results/status.ts';

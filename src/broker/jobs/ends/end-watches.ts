@@ -1,9 +1,9 @@
 import { unlessAssertion } from '../../../base/assert.ts';
 import type { Task } from '../../../base/task.ts';
 import type { Scheduler } from '../../../io/scheduler.ts';
+import type { TopicState } from '../../admin/topics/state/topics.ts';
 import type { BrokerContext } from '../../context.ts';
-import type { Checkpoint } from '../../pop/state/checkpoints.ts';
-import type { TopicState } from '../../topics/state/topics.ts';
+import type { Checkpoint } from '../pop/state/checkpoints.ts';
 import type { EndReader, Finding } from './end-reader.ts';
 import type { Holdup, JobLocation, Places } from './places.ts';
 import { Rounds } from './rounds.ts';

@@ -1,11 +1,11 @@
 import { isUnfinished } from '../../../protocol/operations/jobs.ts';
+import type { TopicState } from '../../admin/topics/state/topics.ts';
 import type { BrokerContext } from '../../context.ts';
-import type { DelayService } from '../../delay/service.ts';
-import { KeyIndex } from '../../pop/by-key/key-index.ts';
-import type { PopService } from '../../pop/service.ts';
-import type { Checkpoint } from '../../pop/state/checkpoints.ts';
-import type { TopicState } from '../../topics/state/topics.ts';
+import type { DelayService } from '../../sending/delay/service.ts';
 import { type JobStates, sightingsFor } from '../job-state.ts';
+import { KeyIndex } from '../pop/by-key/key-index.ts';
+import type { PopService } from '../pop/service.ts';
+import type { Checkpoint } from '../pop/state/checkpoints.ts';
 import type { Readership } from '../readership.ts';
 import type { Sighting, Trace } from '../trace.ts';
 

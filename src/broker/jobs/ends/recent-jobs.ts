@@ -1,8 +1,8 @@
 import { formatMessageId } from '../../../protocol/message-id.ts';
 import { Property } from '../../../protocol/properties.ts';
 import { batchCount, batchIdHigh, batchIdLow } from '../../../protocol/record-batch.ts';
+import type { QueueState, TopicState } from '../../admin/topics/state/topics.ts';
 import type { BrokerStateMachine } from '../../state/state-machine.ts';
-import type { QueueState, TopicState } from '../../topics/state/topics.ts';
 import { propertiesOf, propertyOf } from '../trace.ts';
 import type { JobLocation } from './places.ts';
 

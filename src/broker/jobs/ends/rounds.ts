@@ -1,5 +1,5 @@
 import type { BrokerContext } from '../../context.ts';
-import type { Deadline } from '../../deadlines.ts';
+import type { Deadline } from '../../requests/deadlines.ts';
 
 /** However many values there are, rounds use only a few hundredths of a core. */
 const STEP = { visits: 1_000, ms: 100 } as const;

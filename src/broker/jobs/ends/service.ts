@@ -1,8 +1,8 @@
 import { BatchFlag, batchFlags } from '../../../protocol/record-batch.ts';
 import type { AppliedEntry } from '../../../replica/types.ts';
+import type { TopicState } from '../../admin/topics/state/topics.ts';
 import type { BrokerContext } from '../../context.ts';
 import type { Lifecycle } from '../../lifecycle.ts';
-import type { TopicState } from '../../topics/state/topics.ts';
 import { EndReader, type EndReaderParts } from './end-reader.ts';
 import { EndWatches } from './end-watches.ts';
 import { Outcomes } from './outcomes.ts';

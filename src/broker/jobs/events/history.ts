@@ -7,8 +7,8 @@
  */
 import { type EventRow, MAX_EVENTS } from '../../../protocol/operations/job-events.ts';
 import type { ResponseBody } from '../../../protocol/operations.ts';
-import { LogRanges } from '../../pull/log-ranges.ts';
-import { LetterReasons } from '../../retries/letter-reasons.ts';
+import { LogRanges } from '../../streams/pull/log-ranges.ts';
+import { LetterReasons } from '../../streams/retries/letter-reasons.ts';
 import type { Sighting } from '../trace.ts';
 import type { JobRuns, Run } from './job-runs.ts';
 import { type Fact, inOrder, type JournalReader } from './journal-reader.ts';

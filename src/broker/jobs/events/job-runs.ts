@@ -1,7 +1,7 @@
 import type { MessageId } from '../../../protocol/message-id.ts';
 import { dlqTopicOf } from '../../../protocol/names.ts';
 import type { JournalEvent } from '../../../protocol/operations/job-events.ts';
-import type { QueueState } from '../../topics/state/topics.ts';
+import type { QueueState } from '../../admin/topics/state/topics.ts';
 import { sightingsFor } from '../job-state.ts';
 import type { Sighting, Trace } from '../trace.ts';
 import { type FormerPlace, formerPlacesOf } from './former-places.ts';

@@ -1,9 +1,9 @@
+import type { QueueState } from '../../admin/topics/state/topics.ts';
 import type { BrokerContext } from '../../context.ts';
-import type { Checkpoint, DeliveryState } from '../../pop/state/checkpoints.ts';
-import type { Asked } from '../../proposals/pending-commands.ts';
-import type { Reader } from '../../pull/reader.ts';
+import type { Asked } from '../../requests/proposals/pending-commands.ts';
 import type { CommandOf } from '../../state/commands.ts';
-import type { QueueState } from '../../topics/state/topics.ts';
+import type { Reader } from '../../streams/pull/reader.ts';
+import type { Checkpoint, DeliveryState } from '../pop/state/checkpoints.ts';
 import { repeating, takenIdsOf } from './former-places.ts';
 import type { TakenIds } from './state/taken-ids.ts';
 

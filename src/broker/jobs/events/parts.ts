@@ -1,10 +1,10 @@
 import type { EventRow } from '../../../protocol/operations/job-events.ts';
+import type { QueueState, TopicState } from '../../admin/topics/state/topics.ts';
 import type { BrokerContext } from '../../context.ts';
-import { placeOf } from '../../pop/state/pop-queue.ts';
 import type { MessageIdIndex } from '../../ports.ts';
-import type { Reader } from '../../pull/reader.ts';
-import type { StoredEntries } from '../../search/stored-entries.ts';
-import type { QueueState, TopicState } from '../../topics/state/topics.ts';
+import type { StoredEntries } from '../../storage/search/stored-entries.ts';
+import type { Reader } from '../../streams/pull/reader.ts';
+import { placeOf } from '../pop/state/pop-queue.ts';
 import { JournalReader } from './journal-reader.ts';
 
 /** Of the errors, stacks, lines and results in one answer. */

@@ -1,10 +1,10 @@
 import { MAX_LOOKS, type PopLook } from '../../../protocol/operations/pops.ts';
 import { Property } from '../../../protocol/properties.ts';
 import type { BrokerContext } from '../../context.ts';
-import type { Part } from '../../pop/serving/outcome.ts';
-import { messagesOf, textOf } from '../../pop/serving/read-messages.ts';
-import type { OpenPop } from '../../pop/waiting/open-pop.ts';
 import type { EndReader } from '../ends/end-reader.ts';
+import type { Part } from '../pop/serving/outcome.ts';
+import { messagesOf, textOf } from '../pop/serving/read-messages.ts';
+import type { OpenPop } from '../pop/waiting/open-pop.ts';
 import { partsOf } from './part-watch.ts';
 
 /** Of an inflated list. Thousands of parts can deflate to a few bytes, so this bounds the work for each job. */

@@ -2,19 +2,19 @@ import { unlessAssertion } from '../../../base/assert.ts';
 import type { Task } from '../../../base/task.ts';
 import type { EarlierJob } from '../../../protocol/after-list.ts';
 import { Property } from '../../../protocol/properties.ts';
+import type { TopicState } from '../../admin/topics/state/topics.ts';
 import type { BrokerContext } from '../../context.ts';
-import { readForKeys } from '../../pop/by-key/key-hashes.ts';
-import { KeyIndex } from '../../pop/by-key/key-index.ts';
-import type { PopService } from '../../pop/service.ts';
-import { idOf, messagesOf, type ReadMessage, textOf } from '../../pop/serving/read-messages.ts';
-import { expiryOf } from '../../pop/serving/runnable.ts';
-import type { Checkpoint } from '../../pop/state/checkpoints.ts';
-import type { PopQueueAddress } from '../../pop/state/pop-queue.ts';
-import type { Reader } from '../../pull/reader.ts';
-import type { TopicState } from '../../topics/state/topics.ts';
+import type { Reader } from '../../streams/pull/reader.ts';
 import type { EndWatches, Listener } from '../ends/end-watches.ts';
 import { Rounds } from '../ends/rounds.ts';
 import type { NoteReader } from '../notes/note-reader.ts';
+import { readForKeys } from '../pop/by-key/key-hashes.ts';
+import { KeyIndex } from '../pop/by-key/key-index.ts';
+import type { PopService } from '../pop/service.ts';
+import { idOf, messagesOf, type ReadMessage, textOf } from '../pop/serving/read-messages.ts';
+import { expiryOf } from '../pop/serving/runnable.ts';
+import type { Checkpoint } from '../pop/state/checkpoints.ts';
+import type { PopQueueAddress } from '../pop/state/pop-queue.ts';
 import { type PartPool, PartWatch, partsOf } from './part-watch.ts';
 import { keyOfPlace, type SleepingJob, type Wakes } from './wakes.ts';
 
@@ -144,7 +144,7 @@ export class Sleepers {
       this.#checkBlocking(sleeper, stored.topic.name, nowMs);
   }
 
-  /** See `../../seals/order-by-key.ts`. */
+  /** See `../../rescaling/seals/order-by-key.ts`. */
   #letPartsPassSeal({ hasPartInOwnTopic, queue: { group, topicId } }: Sleeper): void {
     if (hasPartInOwnTopic) this.#parts.context.state.seals.before(group, topicId)?.byKey.add(group);
   }

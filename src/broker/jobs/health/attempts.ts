@@ -1,6 +1,6 @@
-import type { GroupState } from '../../groups/state/groups.ts';
-import type { Checkpoint } from '../../pop/state/checkpoints.ts';
-import type { TopicState } from '../../topics/state/topics.ts';
+import type { TopicState } from '../../admin/topics/state/topics.ts';
+import type { GroupState } from '../../streams/groups/state/groups.ts';
+import type { Checkpoint } from '../pop/state/checkpoints.ts';
 
 /** Events of one kind with no finished job between them. */
 export class Streak {

@@ -1,5 +1,5 @@
 import type { Trouble } from '../../../protocol/operations/job-health.ts';
-import { LevelOf } from '../../settings/state/feature-level.ts';
+import { LevelOf } from '../../admin/settings/state/feature-level.ts';
 import { command, field } from '../../state/command.ts';
 
 /**

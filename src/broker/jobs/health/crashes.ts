@@ -1,10 +1,10 @@
 /* Finds the job that probably kills its workers. That is no trouble by itself: the job ends as a dead letter. */
 
 import type { Crashes } from '../../../protocol/operations/job-health.ts';
-import type { ConsumerRegistry } from '../../pop/consumers/consumer-registry.ts';
-import { isSuspect } from '../../pop/serving/redelivery.ts';
-import type { Checkpoint } from '../../pop/state/checkpoints.ts';
-import type { QueueState } from '../../topics/state/topics.ts';
+import type { QueueState } from '../../admin/topics/state/topics.ts';
+import type { ConsumerRegistry } from '../pop/consumers/consumer-registry.ts';
+import { isSuspect } from '../pop/serving/redelivery.ts';
+import type { Checkpoint } from '../pop/state/checkpoints.ts';
 
 export class CrashSummary {
   readonly #registry: Pick<ConsumerRegistry, 'hasDied'>;

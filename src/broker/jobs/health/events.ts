@@ -2,9 +2,9 @@
 
 import type { PopChangeRequest } from '../../../protocol/operations/pops.ts';
 import type { BrokerContext } from '../../context.ts';
-import type { KnownConsumer } from '../../pop/consumers/consumer-registry.ts';
-import type { Checkpoint } from '../../pop/state/checkpoints.ts';
-import type { DeliveryReference } from '../../references/state/delivery.ts';
+import type { DeliveryReference } from '../../sending/references/state/delivery.ts';
+import type { KnownConsumer } from '../pop/consumers/consumer-registry.ts';
+import type { Checkpoint } from '../pop/state/checkpoints.ts';
 import { type Attempts, jobKeyOf } from './attempts.ts';
 
 const attemptsOf = ({ observations, state }: BrokerContext, group: string, topicId: number): Attempts =>

@@ -1,10 +1,10 @@
 import type { Task } from '../../../base/task.ts';
+import type { TopicState } from '../../admin/topics/state/topics.ts';
 import type { BrokerContext } from '../../context.ts';
-import { lagCostOf, lagOf } from '../../groups/describe.ts';
-import type { GroupState } from '../../groups/state/groups.ts';
-import { KeyIndex } from '../../pop/by-key/key-index.ts';
-import { endAt, type Seal } from '../../seals/state/seals.ts';
-import type { TopicState } from '../../topics/state/topics.ts';
+import { endAt, type Seal } from '../../rescaling/seals/state/seals.ts';
+import { lagCostOf, lagOf } from '../../streams/groups/describe.ts';
+import type { GroupState } from '../../streams/groups/state/groups.ts';
+import { KeyIndex } from '../pop/by-key/key-index.ts';
 
 /** Counts the messages that wait behind a seal at which their group stops. */
 export function* countSealed(

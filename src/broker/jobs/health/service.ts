@@ -1,12 +1,12 @@
 import type { Task } from '../../../base/task.ts';
 import { basicKindOf, type QueueHealth } from '../../../protocol/operations/job-health.ts';
 import type { RequestBody, ResponseBody } from '../../../protocol/operations.ts';
-import { type Answer, inSteps, type ReadyAnswer } from '../../answers.ts';
-import type { DelayedCount, DelayedCounts } from '../../diagnosis/delayed-counts.ts';
-import type { GroupState } from '../../groups/state/groups.ts';
-import type { PendingCommands } from '../../proposals/pending-commands.ts';
-import type { Session } from '../../session.ts';
-import type { TopicState } from '../../topics/state/topics.ts';
+import type { DelayedCount, DelayedCounts } from '../../admin/diagnosis/delayed-counts.ts';
+import type { TopicState } from '../../admin/topics/state/topics.ts';
+import { type Answer, inSteps, type ReadyAnswer } from '../../requests/answers.ts';
+import type { PendingCommands } from '../../requests/proposals/pending-commands.ts';
+import type { Session } from '../../requests/session.ts';
+import type { GroupState } from '../../streams/groups/state/groups.ts';
 import { type HealthSources, isStream, judgedTopicsOf, readQueue, type Sample } from './reading.ts';
 import { isProgressing, possibleHoldOf } from './rule.ts';
 import { queueKeyOf } from './state.ts';

@@ -1,5 +1,5 @@
 import { MAX_WATCHED } from '../../../protocol/operations/job-health.ts';
-import { LevelOf } from '../../settings/state/feature-level.ts';
+import { LevelOf } from '../../admin/settings/state/feature-level.ts';
 import type { CommandsIn } from '../../state/command.ts';
 import { type CommandHandler, type CommandResult, resultOf, type StateTable } from '../../state/state-table.ts';
 import type { TROUBLE_COMMANDS, TroubleRow } from './commands.ts';

@@ -1,5 +1,5 @@
 import type { ResultsTopic } from '../../../protocol/names.ts';
-import { LevelOf } from '../../settings/state/feature-level.ts';
+import { LevelOf } from '../../admin/settings/state/feature-level.ts';
 import { command, field, number, text } from '../../state/command.ts';
 
 export const KEPT_RESULT_COMMANDS = {

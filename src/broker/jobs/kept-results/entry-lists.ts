@@ -1,5 +1,5 @@
 /** Reads the entries that the key index lists for each stretch of the log (`state.ts`), in the background. */
-import { positionsWithKey } from '../../search/key-positions.ts';
+import { positionsWithKey } from '../../storage/search/key-positions.ts';
 import type { ReaderParts } from './kept-reader.ts';
 import { type EntryList, LISTS_TOPIC_ID, listHash, STRETCH_BYTES } from './state.ts';
 

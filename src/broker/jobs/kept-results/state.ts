@@ -2,11 +2,10 @@ import { LARGE_RESULTS_TOPIC, RESULTS_TOPIC, RESULTS_TOPICS, type ResultsTopic }
 import type { LostResults } from '../../../protocol/operations/retentions.ts';
 import { keyHash } from '../../../protocol/record-batch-encoder.ts';
 import type { AppliedEntry } from '../../../replica/types.ts';
+import { LevelOf } from '../../admin/settings/state/feature-level.ts';
+import type { TopicState, Topics } from '../../admin/topics/state/topics.ts';
 import { StateLimits } from '../../limits.ts';
 import type { MessageIdIndex } from '../../ports.ts';
-import type { ExtendedRetentions } from '../../retention/extended/state/retentions.ts';
-import type { Segments } from '../../retention/state/segments.ts';
-import { LevelOf } from '../../settings/state/feature-level.ts';
 import type { CommandsIn } from '../../state/command.ts';
 import {
   type CommandHandler,
@@ -15,7 +14,8 @@ import {
   resultOf,
   type StateTable,
 } from '../../state/state-table.ts';
-import type { TopicState, Topics } from '../../topics/state/topics.ts';
+import type { ExtendedRetentions } from '../../storage/retention/extended/state/retentions.ts';
+import type { Segments } from '../../storage/retention/state/segments.ts';
 import type { KEPT_RESULT_COMMANDS } from './commands.ts';
 
 export const MAX_SMALL_BYTES = 1024;

@@ -3,9 +3,9 @@
 import { lostResultsText } from '../../../protocol/backlog-texts.ts';
 import { RESULTS_TOPIC } from '../../../protocol/names.ts';
 import type { ResultsStatus } from '../../../protocol/operations/retentions.ts';
+import type { Topics } from '../../admin/topics/state/topics.ts';
 import type { BrokerContext } from '../../context.ts';
 import type { BrokerStateMachine } from '../../state/state-machine.ts';
-import type { Topics } from '../../topics/state/topics.ts';
 
 /** @param sinceMs an earlier loss is left out. So is one after which an operator has changed the retention */
 export function resultsStatus({ keptResults, retentions, topics }: BrokerStateMachine, sinceMs: number): ResultsStatus {

@@ -1,6 +1,6 @@
 import type { ResultsTopic } from '../../../protocol/names.ts';
 import { noteHash } from '../../../protocol/note-hash.ts';
-import { positionsWithKey } from '../../search/key-positions.ts';
+import { positionsWithKey } from '../../storage/search/key-positions.ts';
 import { commandsIn } from '../notes/note-reader.ts';
 import { entriesAt, listedIn, stretchesOf } from './entry-lists.ts';
 import type { ReaderParts } from './kept-reader.ts';

@@ -10,10 +10,10 @@
  * one.
  */
 import { comparePlaces, type ListPlace } from '../../../protocol/operations/job-lists.ts';
-import { BUCKET_MS, bucketOf } from '../../delay/state/timer-wheel.ts';
-import { type TimerUnit, timersIn } from '../../delay/timer-walk.ts';
-import { WaitingReferences } from '../../delay/waiting-references.ts';
-import { type DeliveryReference, WHOLE_BATCH } from '../../references/state/delivery.ts';
+import { BUCKET_MS, bucketOf } from '../../sending/delay/state/timer-wheel.ts';
+import { type TimerUnit, timersIn } from '../../sending/delay/timer-walk.ts';
+import { WaitingReferences } from '../../sending/delay/waiting-references.ts';
+import { type DeliveryReference, WHOLE_BATCH } from '../../sending/references/state/delivery.ts';
 import { type Candidate, Earliest, type Scope } from './candidates.ts';
 
 const Order = { byId: 0, byPosition: 1, passed: 2 } as const;

@@ -5,9 +5,9 @@ import { parseMessageId } from '../../../protocol/message-id.ts';
 import { Property } from '../../../protocol/properties.ts';
 import { BATCH_HEADER_BYTES, batchCount } from '../../../protocol/record-batch.ts';
 import { EntryType } from '../../../replica/types.ts';
-import { WHOLE_BATCH } from '../../references/state/delivery.ts';
-import type { StoredPlace } from '../../search/stored-entries.ts';
-import { messageIndex } from '../../search/stored-entries.ts';
+import { WHOLE_BATCH } from '../../sending/references/state/delivery.ts';
+import type { StoredPlace } from '../../storage/search/stored-entries.ts';
+import { messageIndex } from '../../storage/search/stored-entries.ts';
 import type { ReaderParts } from '../kept-results/kept-reader.ts';
 import { propertyOf } from '../trace.ts';
 

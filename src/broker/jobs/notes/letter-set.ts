@@ -1,6 +1,6 @@
 import { dlqTopicOf } from '../../../protocol/names.ts';
 import type { BrokerContext } from '../../context.ts';
-import type { Reader } from '../../pull/reader.ts';
+import type { Reader } from '../../streams/pull/reader.ts';
 import { Locator } from '../lists/candidates.ts';
 import type { JobInBatch } from './job-batches.ts';
 

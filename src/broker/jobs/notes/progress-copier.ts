@@ -1,10 +1,10 @@
 import { isUnfinished, type JobState } from '../../../protocol/operations/jobs.ts';
 import { MAX_NOTES } from '../../../protocol/operations/notes.ts';
-import type { PendingCommands } from '../../proposals/pending-commands.ts';
-import type { Reader } from '../../pull/reader.ts';
-import { LevelOf } from '../../settings/state/feature-level.ts';
+import { LevelOf } from '../../admin/settings/state/feature-level.ts';
+import type { TopicState } from '../../admin/topics/state/topics.ts';
+import type { PendingCommands } from '../../requests/proposals/pending-commands.ts';
 import type { CommandOf } from '../../state/commands.ts';
-import type { TopicState } from '../../topics/state/topics.ts';
+import type { Reader } from '../../streams/pull/reader.ts';
 import type { JobStates } from '../job-state.ts';
 import { entriesAt, listedIn, stretchesOf } from '../kept-results/entry-lists.ts';
 import type { ReaderParts } from '../kept-results/kept-reader.ts';

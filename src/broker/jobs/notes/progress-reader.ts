@@ -1,6 +1,6 @@
-import { positionsWithKey } from '../../search/key-positions.ts';
+import type { TopicState } from '../../admin/topics/state/topics.ts';
 import type { PlainCommand } from '../../state/commands.ts';
-import type { TopicState } from '../../topics/state/topics.ts';
+import { positionsWithKey } from '../../storage/search/key-positions.ts';
 import type { ReaderParts } from '../kept-results/kept-reader.ts';
 import { finishHash } from '../state/finish-hash.ts';
 import { JobBatches, type JobInBatch, type Place } from './job-batches.ts';

@@ -18,10 +18,10 @@ import { formatMessageId, parseMessageId } from '../../../protocol/message-id.ts
 import { RESULTS_TOPICS } from '../../../protocol/names.ts';
 import { comparePlaces, type ListPlace } from '../../../protocol/operations/job-lists.ts';
 import type { RequestBody, ResponseBody } from '../../../protocol/operations.ts';
-import { askedIn, type PendingCommands } from '../../proposals/pending-commands.ts';
-import type { Session } from '../../session.ts';
-import { LevelOf } from '../../settings/state/feature-level.ts';
-import type { QueueState, TopicState } from '../../topics/state/topics.ts';
+import { LevelOf } from '../../admin/settings/state/feature-level.ts';
+import type { QueueState, TopicState } from '../../admin/topics/state/topics.ts';
+import { askedIn, type PendingCommands } from '../../requests/proposals/pending-commands.ts';
+import type { Session } from '../../requests/session.ts';
 import type { EndService } from '../ends/service.ts';
 import { JobRuns } from '../events/job-runs.ts';
 import type { Fact, Facts } from '../events/journal-reader.ts';

@@ -20,7 +20,7 @@
  */
 import { isUnfinished } from '../../../protocol/operations/jobs.ts';
 import type { RequestBody, ResponseBody } from '../../../protocol/operations.ts';
-import type { Session } from '../../session.ts';
+import type { Session } from '../../requests/session.ts';
 import { reachedIn } from '../job-state.ts';
 import type { Candidate, Scope } from '../lists/candidates.ts';
 import { Rows } from '../lists/rows.ts';

@@ -1,7 +1,7 @@
 import { DLQ_TOPIC_PREFIX, isDlqTopic, WHEEL_TOPIC } from '../../../protocol/names.ts';
-import { type PopQueueAddress, placeOf } from '../../pop/state/pop-queue.ts';
+import { type QueueState, queueKey } from '../../admin/topics/state/topics.ts';
 import type { BrokerStateMachine } from '../../state/state-machine.ts';
-import { type QueueState, queueKey } from '../../topics/state/topics.ts';
+import { type PopQueueAddress, placeOf } from '../pop/state/pop-queue.ts';
 import { DELETED_GROUPS } from '../state/removed-jobs.ts';
 
 /**

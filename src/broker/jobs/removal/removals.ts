@@ -2,14 +2,14 @@ import { type ErrorCode, errorCodeOf, LedgerError } from '../../../protocol/erro
 import type { RemovableState } from '../../../protocol/operations/job-lists.ts';
 import { isUnfinished } from '../../../protocol/operations/jobs.ts';
 import { MAX_CANCELLABLE_MESSAGES, StateLimits } from '../../limits.ts';
-import { placeOf } from '../../pop/state/pop-queue.ts';
-import { type Asked, askedIn, type PendingCommands, type Proposed } from '../../proposals/pending-commands.ts';
-import { refusalError } from '../../refusals/causes.ts';
-import type { Session } from '../../session.ts';
+import { type Asked, askedIn, type PendingCommands, type Proposed } from '../../requests/proposals/pending-commands.ts';
+import { refusalError } from '../../requests/refusals/causes.ts';
+import type { Session } from '../../requests/session.ts';
 import type { PlainCommand } from '../../state/commands.ts';
 import type { BrokerStateMachine } from '../../state/state-machine.ts';
 import type { JobStates, State } from '../job-state.ts';
 import type { Candidate, Scope } from '../lists/candidates.ts';
+import { placeOf } from '../pop/state/pop-queue.ts';
 import type { Run } from '../state/commands.ts';
 import type { EarlierCopies } from './earlier-copies.ts';
 

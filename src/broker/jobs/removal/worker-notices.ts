@@ -4,11 +4,11 @@ import type { JobsRevoked } from '../../../protocol/operations/forced-removal.ts
 import { PushKind } from '../../../protocol/operations.ts';
 import type { BrokerContext } from '../../context.ts';
 import type { Lifecycle } from '../../lifecycle.ts';
-import type { ConsumerRegistry } from '../../pop/consumers/consumer-registry.ts';
-import type { Checkpoint } from '../../pop/state/checkpoints.ts';
-import { refusalError } from '../../refusals/causes.ts';
-import type { Session } from '../../session.ts';
+import { refusalError } from '../../requests/refusals/causes.ts';
+import type { Session } from '../../requests/session.ts';
 import type { Candidate } from '../lists/candidates.ts';
+import type { ConsumerRegistry } from '../pop/consumers/consumer-registry.ts';
+import type { Checkpoint } from '../pop/state/checkpoints.ts';
 
 /** How long a request waits for the workers. With `RECONNECT_MS`, it stays below the timeout of its client. */
 const CONFIRM_MS = 8_000;

@@ -1,5 +1,5 @@
 import type { QueueBegin } from '../../../protocol/operations/jobs.ts';
-import { LevelOf } from '../../settings/state/feature-level.ts';
+import { LevelOf } from '../../admin/settings/state/feature-level.ts';
 import { command, field, number, text } from '../../state/command.ts';
 
 export type Beginning = readonly [topicId: number, queueId: number, offset: number];

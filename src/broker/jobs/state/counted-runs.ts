@@ -1,5 +1,5 @@
 import { SortedRows } from '../../../base/sorted-rows.ts';
-import { OffsetRuns } from '../../pop/state/offset-runs.ts';
+import { OffsetRuns } from '../pop/state/offset-runs.ts';
 
 const BLOCK = 4_096;
 /** A row is [number of the block, its offsets that are in the set]. */

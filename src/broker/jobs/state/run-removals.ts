@@ -1,6 +1,6 @@
 import { ERRORS } from '../../../protocol/errors.ts';
-import type { PopTable } from '../../pop/state/pop-table.ts';
 import type { CommandHandler } from '../../state/state-table.ts';
+import type { PopTable } from '../pop/state/pop-table.ts';
 import type { REMOVAL_COMMANDS } from './commands.ts';
 
 const PASSED_OVER: ReadonlySet<number> = new Set([ERRORS.JOB_RUNNING.number, ERRORS.MESSAGE_NOT_FOUND.number]);

@@ -1,9 +1,9 @@
 import type { Budget, Task } from '../../../base/task.ts';
-import { OffsetRuns, type ReadonlyRuns } from '../../pop/state/offset-runs.ts';
-import type { PopQueueAddress } from '../../pop/state/pop-queue.ts';
+import { queueKey, type TopicState } from '../../admin/topics/state/topics.ts';
 import { CapturedTable } from '../../state/packed-writer.ts';
 import type { LargeStateTable } from '../../state/state-table.ts';
-import { queueKey, type TopicState } from '../../topics/state/topics.ts';
+import { OffsetRuns, type ReadonlyRuns } from '../pop/state/offset-runs.ts';
+import type { PopQueueAddress } from '../pop/state/pop-queue.ts';
 
 interface Row extends PopQueueAddress {
   readonly offsets: OffsetRuns;

@@ -1,6 +1,6 @@
+import { LevelOf } from '../../admin/settings/state/feature-level.ts';
 import { StateLimits } from '../../limits.ts';
-import type { PopQueue, PopQueueAddress } from '../../pop/state/pop-queue.ts';
-import { LevelOf } from '../../settings/state/feature-level.ts';
+import type { PopQueue, PopQueueAddress } from '../pop/state/pop-queue.ts';
 import { type OffsetOf, RunTable } from './run-table.ts';
 
 /** A full table shrinks to this share of its limit. The work for that fits into a turn. */

@@ -1,12 +1,12 @@
 import type { ErrorCode } from '../../../protocol/errors.ts';
-import { type GroupState, type Groups, isClaimed } from '../../groups/state/groups.ts';
+import { LevelOf } from '../../admin/settings/state/feature-level.ts';
+import { queueKey, type TopicState, type Topics } from '../../admin/topics/state/topics.ts';
 import { StateLimits } from '../../limits.ts';
-import type { PopTable } from '../../pop/state/pop-table.ts';
-import { LevelOf } from '../../settings/state/feature-level.ts';
 import type { CommandsIn } from '../../state/command.ts';
 import type { CommandOf } from '../../state/commands.ts';
 import { type CommandHandler, type CommandResult, resultOf, type StateTable } from '../../state/state-table.ts';
-import { queueKey, type TopicState, type Topics } from '../../topics/state/topics.ts';
+import { type GroupState, type Groups, isClaimed } from '../../streams/groups/state/groups.ts';
+import type { PopTable } from '../pop/state/pop-table.ts';
 import type { GroupBeginnings } from './beginnings.ts';
 import type { WORKER_COMMANDS } from './commands.ts';
 

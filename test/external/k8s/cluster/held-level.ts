@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs';
 import { expect } from 'vitest';
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/admin/settings/state/feature-level.ts';
 import { makeCertificate } from './security.ts';
 import type { Site } from './site.ts';
 

@@ -11,7 +11,7 @@ import {
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import type { FakeSession } from '../../../tools/support/fake-session.ts';
 import { newTopic } from '../../../tools/support/topic-requests.ts';
-import { SecuredBroker } from '../../../unit/broker/access/secured.ts';
+import { SecuredBroker } from '../../../unit/broker/admin/access/secured.ts';
 import { REQUESTS } from '../../../unit/protocol/samples.ts';
 
 /**

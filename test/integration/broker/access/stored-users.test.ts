@@ -4,10 +4,10 @@ import { runInNewContext } from 'node:vm';
 import * as fc from 'fast-check';
 import { afterEach, expect, test, vi } from 'vitest';
 import { atOnce, NO_LIMIT } from '../../../../src/base/task.ts';
-import { Accounts } from '../../../../src/broker/access/accounts.ts';
-import { EXTERNAL, Logins, type OpenLogin } from '../../../../src/broker/access/logins.ts';
-import { StoredUser } from '../../../../src/broker/access/state/stored-user.ts';
-import { Users } from '../../../../src/broker/access/state/users.ts';
+import { Accounts } from '../../../../src/broker/admin/access/accounts.ts';
+import { EXTERNAL, Logins, type OpenLogin } from '../../../../src/broker/admin/access/logins.ts';
+import { StoredUser } from '../../../../src/broker/admin/access/state/stored-user.ts';
+import { Users } from '../../../../src/broker/admin/access/state/users.ts';
 import { plainPackr } from '../../../../src/broker/state/commands.ts';
 import { PackedReader } from '../../../../src/broker/state/packed-reader.ts';
 import { PackedWriter } from '../../../../src/broker/state/packed-writer.ts';
@@ -19,7 +19,7 @@ import { ERRORS } from '../../../../src/protocol/errors.ts';
 import { BrokerHarness } from '../../../tools/support/fake-broker.ts';
 import { SeededRandom } from '../../../tools/support/scripted-broker.ts';
 import { addLargeUsers, recordsOf, userOf } from '../../../tools/support/users.ts';
-import { SecuredBroker } from '../../../unit/broker/access/secured.ts';
+import { SecuredBroker } from '../../../unit/broker/admin/access/secured.ts';
 
 const NAMES = ['a', 'B', 'ab', 'z'];
 /** With characters that JSON escapes, and those of two to four bytes. */

@@ -1,10 +1,10 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { readU32 } from '../../../../src/base/bytes.ts';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/admin/settings/state/feature-level.ts';
+import { putOfRecord } from '../../../../src/broker/admin/topics/state/topic-records.ts';
 import { type Command, type CommandOf, encodeCommand } from '../../../../src/broker/state/commands.ts';
 import { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
-import { putOfRecord } from '../../../../src/broker/topics/state/topic-records.ts';
 import { consumerSettings } from '../../../../src/client/consuming/consumer-settings.ts';
 import { filterHash } from '../../../../src/client/consuming/message-filter.ts';
 import type { Subscription } from '../../../../src/client/types.ts';

@@ -1,6 +1,6 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/admin/settings/state/feature-level.ts';
 import { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
 import { ERRORS } from '../../../../src/protocol/errors.ts';
 import {

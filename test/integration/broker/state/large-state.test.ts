@@ -1,19 +1,19 @@
 import * as fc from 'fast-check';
 import { describe, expect, test, vi } from 'vitest';
 import { atOnce, NO_LIMIT } from '../../../../src/base/task.ts';
-import { assignInSteps } from '../../../../src/broker/groups/state/assignment/assign.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/admin/settings/state/feature-level.ts';
+import type { QueueState } from '../../../../src/broker/admin/topics/state/topics.ts';
+import { type Command, encodeCommand, plainPackr } from '../../../../src/broker/state/commands.ts';
+import { PackedWriter } from '../../../../src/broker/state/packed-writer.ts';
+import { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
+import { assignInSteps } from '../../../../src/broker/streams/groups/state/assignment/assign.ts';
 import type {
   AssignableMember,
   AssignableQueue,
   AssignmentPlan,
-} from '../../../../src/broker/groups/state/assignment/types.ts';
-import { Rebalance } from '../../../../src/broker/groups/state/group-rebalance.ts';
-import type { GroupState } from '../../../../src/broker/groups/state/groups.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
-import { type Command, encodeCommand, plainPackr } from '../../../../src/broker/state/commands.ts';
-import { PackedWriter } from '../../../../src/broker/state/packed-writer.ts';
-import { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
-import type { QueueState } from '../../../../src/broker/topics/state/topics.ts';
+} from '../../../../src/broker/streams/groups/state/assignment/types.ts';
+import { Rebalance } from '../../../../src/broker/streams/groups/state/group-rebalance.ts';
+import type { GroupState } from '../../../../src/broker/streams/groups/state/groups.ts';
 import { UnitBatch } from '../../../../src/log/indexes/consume-queue-types.ts';
 import { ALLOCATE_STRATEGIES, type AllocateStrategy } from '../../../../src/protocol/allocate-strategies.ts';
 import type { Assignment } from '../../../../src/protocol/operations/groups.ts';

@@ -1,6 +1,6 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { Ended } from '../../../../src/broker/transactions/state/ended-transactions.ts';
+import { Ended } from '../../../../src/broker/sending/transactions/state/ended-transactions.ts';
 import type { TransactionOutcome } from '../../../../src/protocol/operations/transactions.ts';
 import { type Half, TransactionBroker } from '../../../tools/support/transaction-broker.ts';
 

@@ -1,8 +1,8 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest';
-import { Accounts } from '../../../../src/broker/access/accounts.ts';
-import { Logins } from '../../../../src/broker/access/logins.ts';
+import { Accounts } from '../../../../src/broker/admin/access/accounts.ts';
+import { Logins } from '../../../../src/broker/admin/access/logins.ts';
 import { untilGroupsMet } from '../../../../src/cli/local/groups-met.ts';
 import { LocalCluster } from '../../../../src/cli/local/local-cluster.ts';
 import { localBrokers } from '../../../../src/cli/local/local-login.ts';

@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import { DiskGuard, NO_PRESSURE } from '../../../../src/broker/retention/disk-guard.ts';
+import { DiskGuard, NO_PRESSURE } from '../../../../src/broker/storage/retention/disk-guard.ts';
 import type { Interceptor } from '../../../../src/client/admin/group-port.ts';
 import { removeLostGroup } from '../../../../src/client/admin/topics/lost-group.ts';
 import { TopicAdmin } from '../../../../src/client/admin/topics/topic-admin.ts';

@@ -1,7 +1,10 @@
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { FIRST_FEATURE_LEVEL, NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
+import {
+  FIRST_FEATURE_LEVEL,
+  NEWEST_FEATURE_LEVEL,
+} from '../../../../src/broker/admin/settings/state/feature-level.ts';
 import { BLOCK_BYTES } from '../../../../src/log/layout.ts';
 import { createMeta } from '../../../../src/log/metadata/meta.ts';
 import { MAX_QUARANTINED, quarantine } from '../../../../src/replica/recovery/quarantine.ts';

@@ -1,5 +1,8 @@
 import { describe, expect, test } from 'vitest';
-import { LOWEST_SERVED_LEVEL, NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
+import {
+  LOWEST_SERVED_LEVEL,
+  NEWEST_FEATURE_LEVEL,
+} from '../../../../src/broker/admin/settings/state/feature-level.ts';
 import { AnnouncedLevels } from '../../../../src/server/cluster/announced-levels.ts';
 import { Group } from '../../../unit/replica/loaded-group.ts';
 import { metricValue, TestGroup } from '../../../unit/server/group.ts';

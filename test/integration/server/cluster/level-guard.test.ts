@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/admin/settings/state/feature-level.ts';
 import type { SimDisk } from '../../../sim/disk.ts';
 import { RING } from '../../../sim/ring-rot.ts';
 import { Group } from '../../../unit/replica/loaded-group.ts';

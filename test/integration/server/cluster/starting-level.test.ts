@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import {
   LOWEST_SERVED_LEVEL as LOWEST,
   NEWEST_FEATURE_LEVEL as NEWEST,
-} from '../../../../src/broker/settings/state/feature-level.ts';
+} from '../../../../src/broker/admin/settings/state/feature-level.ts';
 import { openCore } from '../../../../src/client/open-core.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { StartingLevel } from '../../../../src/server/cluster/starting-level.ts';

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import type { QueueState } from '../../../../src/broker/topics/state/topics.ts';
+import type { QueueState } from '../../../../src/broker/admin/topics/state/topics.ts';
 import { LedgerClient } from '../../../../src/index.ts';
 import { nodeIo } from '../../../../src/io/node/io.ts';
 import type { BucketCounts } from '../../../../src/metrics/bucket-counts.ts';

@@ -1,11 +1,11 @@
 import { expect, onTestFinished, test } from 'vitest';
+import type { QueueState } from '../../../../src/broker/admin/topics/state/topics.ts';
 import { hiddenIn } from '../../../../src/broker/jobs/removal/hidden-messages.ts';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import type { QueueState } from '../../../../src/broker/topics/state/topics.ts';
 import { formatMessageId } from '../../../../src/protocol/message-id.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
-import { SmallDisks } from '../retention/backlog/small-disks.ts';
+import { SmallDisks } from '../storage/retention/backlog/small-disks.ts';
 
 const COUNT = 40;
 const OFFSETS = Array.from({ length: COUNT }, (_, offset) => offset);

@@ -1,6 +1,6 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { GroupState } from '../../../../src/broker/groups/state/groups.ts';
 import { StateLimits } from '../../../../src/broker/limits.ts';
+import { GroupState } from '../../../../src/broker/streams/groups/state/groups.ts';
 import { dedupProperties } from '../../../../src/protocol/dedup.ts';
 import { formatMessageId } from '../../../../src/protocol/message-id.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
@@ -10,7 +10,7 @@ import { consumerLags } from '../../../../src/server/monitoring/consumer-lag.ts'
 import { countingScheduler } from '../../../tools/support/counting-scheduler.ts';
 import { type BatchOptions, makeBatch } from '../../../tools/support/fake-broker.ts';
 import { offsetsOf } from '../../../tools/support/pop-broker.ts';
-import { DAY, SmallDisks } from '../retention/backlog/small-disks.ts';
+import { DAY, SmallDisks } from '../storage/retention/backlog/small-disks.ts';
 
 const idHigh = Uint8Array.of(9, 9, 9, 9, 9, 9, 9, 9);
 const jobOf = (low: number, group = 'g') => ({ id: formatMessageId({ high: idHigh, low }), topic: 'jobs', group });

@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest';
-import { Phase } from '../../../../src/broker/pop/state/checkpoints.ts';
+import { Phase } from '../../../../src/broker/jobs/pop/state/checkpoints.ts';
 import { formatMessageId, parseMessageId } from '../../../../src/protocol/message-id.ts';
 import type { ListedState } from '../../../../src/protocol/operations/job-lists.ts';
 import { REASON_NOT_RETAINED } from '../../../../src/protocol/operations/jobs.ts';
 import { Op, type RequestBody, type ResponseBody } from '../../../../src/protocol/operations.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
-import { type Delay, delayed } from '../delay/timer-harness.ts';
-import { DAY, SmallDisks } from '../retention/backlog/small-disks.ts';
+import { type Delay, delayed } from '../sending/delay/timer-harness.ts';
+import { DAY, SmallDisks } from '../storage/retention/backlog/small-disks.ts';
 
 const idHigh = Uint8Array.of(9, 9, 9, 9, 9, 9, 9, 9);
 const JOBS = { topic: 'jobs', group: 'g' };

@@ -1,5 +1,5 @@
 import { describe, expect, test, vi } from 'vitest';
-import { PopGate } from '../../../../src/broker/controls/pop-gate.ts';
+import { PopGate } from '../../../../src/broker/jobs/controls/pop-gate.ts';
 import { packAfter } from '../../../../src/protocol/after-list.ts';
 import { formatMessageId } from '../../../../src/protocol/message-id.ts';
 import { MAX_LOOKS, type PopResponse } from '../../../../src/protocol/operations/pops.ts';

@@ -3,7 +3,7 @@ import type { NoteKind } from '../../../../src/protocol/operations/notes.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { Property } from '../../../../src/protocol/properties.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
-import { SEGMENT, SmallDisks } from '../retention/backlog/small-disks.ts';
+import { SEGMENT, SmallDisks } from '../storage/retention/backlog/small-disks.ts';
 
 const idHigh = Uint8Array.of(9, 9, 9, 9, 9, 9, 9, 9);
 export const JOBS = { topic: 'jobs', group: 'g' };

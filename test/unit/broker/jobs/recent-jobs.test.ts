@@ -1,6 +1,6 @@
 import { expect, test, vi } from 'vitest';
+import type { TopicState } from '../../../../src/broker/admin/topics/state/topics.ts';
 import { RecentJobs } from '../../../../src/broker/jobs/ends/recent-jobs.ts';
-import type { TopicState } from '../../../../src/broker/topics/state/topics.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { idOf, JOBS, Notes } from './noted-jobs.ts';
 

@@ -1,9 +1,9 @@
 import { describe, expect, onTestFinished, test } from 'vitest';
+import type { QueueState } from '../../../../src/broker/admin/topics/state/topics.ts';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import type { QueueState } from '../../../../src/broker/topics/state/topics.ts';
 import type { QueueBegin } from '../../../../src/protocol/operations/jobs.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
-import { SmallDisks } from '../retention/backlog/small-disks.ts';
+import { SmallDisks } from '../storage/retention/backlog/small-disks.ts';
 
 const queueOf = (group: string, begin: QueueBegin = 'alone') => ({ topic: 'jobs', group, begin, isTrial: false });
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/admin/settings/state/feature-level.ts';
 import type { UserRecord } from '../../../../src/protocol/access/user.ts';
 import { OPERATIONS, Op, type RequestOp, type Requests, type Responses } from '../../../../src/protocol/operations.ts';
 import type { RequestKey } from '../../../../src/protocol/request-key.ts';
@@ -8,7 +8,7 @@ import type { FakeSession } from '../../../tools/support/fake-session.ts';
 import { newTopic } from '../../../tools/support/topic-requests.ts';
 import { userOf } from '../../../tools/support/users.ts';
 import { REQUESTS } from '../../protocol/samples.ts';
-import { delayed } from '../delay/timer-harness.ts';
+import { delayed } from '../sending/delay/timer-harness.ts';
 
 /** A request that changes state, followed by another client's change to the same state. */
 interface Change<O extends RequestOp> {

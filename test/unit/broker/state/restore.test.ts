@@ -1,15 +1,15 @@
 import * as fc from 'fast-check';
 import { afterEach, expect, test, vi } from 'vitest';
 import { atOnce } from '../../../../src/base/task.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/admin/settings/state/feature-level.ts';
+import type { QueueState } from '../../../../src/broker/admin/topics/state/topics.ts';
 import { Broker } from '../../../../src/broker/broker.ts';
 import { DEFAULT_BROKER_LIMITS, StateLimits } from '../../../../src/broker/limits.ts';
 import { type AdminHooks, NO_METRICS } from '../../../../src/broker/ports.ts';
-import type { DeliveryReference } from '../../../../src/broker/references/state/delivery.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
+import type { DeliveryReference } from '../../../../src/broker/sending/references/state/delivery.ts';
 import { type Command, encodeCommand, plainPackr } from '../../../../src/broker/state/commands.ts';
 import { PackedReader } from '../../../../src/broker/state/packed-reader.ts';
 import { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
-import type { QueueState } from '../../../../src/broker/topics/state/topics.ts';
 import { ERRORS } from '../../../../src/protocol/errors.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { type AppliedEntry, EntryType } from '../../../../src/replica/types.ts';

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/admin/settings/state/feature-level.ts';
+import type { Topics } from '../../../../src/broker/admin/topics/state/topics.ts';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import type { Once } from '../../../../src/broker/state/commands.ts';
 import { FORGOTTEN, ResultTable } from '../../../../src/broker/state/result-table.ts';
-import type { Topics } from '../../../../src/broker/topics/state/topics.ts';
 import { packedForm } from '../../../tools/support/packed-form.ts';
 
 const NO_TOPICS = {} as Topics;

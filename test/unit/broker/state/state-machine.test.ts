@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import * as fc from 'fast-check';
 import { describe, expect, test, vi } from 'vitest';
 import { readU32 } from '../../../../src/base/bytes.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/admin/settings/state/feature-level.ts';
 import { type Command, decodeCommand, encodeCommand, plainPackr } from '../../../../src/broker/state/commands.ts';
 import { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
 import { ALLOCATE_STRATEGIES } from '../../../../src/protocol/allocate-strategies.ts';

@@ -1,5 +1,5 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
+import { FEATURE_LEVELS } from '../../../../src/broker/admin/settings/state/feature-level.ts';
 import { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
 import { TERM_GAP } from '../../../../src/broker/state/tokens.ts';
 import { ERRORS } from '../../../../src/protocol/errors.ts';
@@ -9,7 +9,7 @@ import { MISSED_TERMS } from '../../../../src/routing/records.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import { FakeRoutes } from '../../../tools/support/fake-routes.ts';
 import { MemoryIds, MemoryQueues } from '../../../tools/support/fake-stores.ts';
-import { TimerHarness } from '../delay/timer-harness.ts';
+import { TimerHarness } from '../sending/delay/timer-harness.ts';
 import { OldLog } from './old-log.ts';
 
 /** Groups that begin alike: one stands for the log that was lost, another for the copy from which it is recovered. */

@@ -4,7 +4,7 @@ import { ClusterMessages, queueParts } from '../../../../src/cli/messages/cluste
 import { LineMaker } from '../../../../src/cli/messages/message-line.ts';
 import { type ErrorCode, LedgerError } from '../../../../src/protocol/errors.ts';
 import type { RequestOp } from '../../../../src/protocol/operations.ts';
-import { SmallDisks } from '../../broker/retention/backlog/small-disks.ts';
+import { SmallDisks } from '../../broker/storage/retention/backlog/small-disks.ts';
 
 function sessionOf(disks: SmallDisks): AdminSession {
   const leader = async (op: RequestOp, request: never) => {

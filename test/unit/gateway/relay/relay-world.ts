@@ -1,4 +1,4 @@
-import type { Session } from '../../../../src/broker/session.ts';
+import type { Session } from '../../../../src/broker/requests/session.ts';
 import type { ClientCore } from '../../../../src/client/client-core.ts';
 import { openCore } from '../../../../src/client/open-core.ts';
 import type { ClientOptions } from '../../../../src/client/options.ts';

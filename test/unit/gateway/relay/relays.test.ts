@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
-import type { AccessMode } from '../../../../src/broker/access/access.ts';
-import { Accounts } from '../../../../src/broker/access/accounts.ts';
-import { Logins } from '../../../../src/broker/access/logins.ts';
+import type { AccessMode } from '../../../../src/broker/admin/access/access.ts';
+import { Accounts } from '../../../../src/broker/admin/access/accounts.ts';
+import { Logins } from '../../../../src/broker/admin/access/logins.ts';
 import { Relays } from '../../../../src/gateway/relay/relays.ts';
 import type { FrameHandlers } from '../../../../src/io/net.ts';
 import { NodeRandom } from '../../../../src/io/node/random.ts';

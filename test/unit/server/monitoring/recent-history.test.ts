@@ -1,7 +1,7 @@
 import { beforeEach, expect, test } from 'vitest';
-import { Gaps } from '../../../../src/broker/retention/gaps/state/gaps.ts';
+import { queueKey } from '../../../../src/broker/admin/topics/state/topics.ts';
 import type { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
-import { queueKey } from '../../../../src/broker/topics/state/topics.ts';
+import { Gaps } from '../../../../src/broker/storage/retention/gaps/state/gaps.ts';
 import { RecentHistory } from '../../../../src/server/monitoring/recent-history.ts';
 import { countingScheduler } from '../../../tools/support/counting-scheduler.ts';
 import { ManualClock } from '../../../tools/support/manual-clock.ts';

@@ -1,8 +1,8 @@
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { Accounts } from '../../../../src/broker/access/accounts.ts';
-import { Users } from '../../../../src/broker/access/state/users.ts';
+import { Accounts } from '../../../../src/broker/admin/access/accounts.ts';
+import { Users } from '../../../../src/broker/admin/access/state/users.ts';
 import type { Timer } from '../../../../src/io/clock.ts';
 import { NodeRandom } from '../../../../src/io/node/random.ts';
 import { scramKeys, verifierOf } from '../../../../src/protocol/access/scram.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/admin/settings/state/feature-level.ts';
 import type { BrokerConfig } from '../../../../src/config.ts';
 import type { Io } from '../../../../src/io/io.ts';
 import { sleep } from '../../../../src/io/waits.ts';

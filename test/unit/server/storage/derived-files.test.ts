@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
+import { LevelOf } from '../../../../src/broker/admin/settings/state/feature-level.ts';
 import { JOURNAL_PAYLOAD_BYTES } from '../../../../src/broker/jobs/events/state/journal.ts';
-import type { Segments } from '../../../../src/broker/retention/state/segments.ts';
-import { LevelOf } from '../../../../src/broker/settings/state/feature-level.ts';
+import type { Segments } from '../../../../src/broker/storage/retention/state/segments.ts';
 import { IndexFiles } from '../../../../src/log/indexes/index-files.ts';
 import { DerivedStores } from '../../../../src/server/storage/derived-files.ts';
 import { JournalStart } from '../../../../src/server/storage/journal-start.ts';

@@ -2,9 +2,9 @@
 import { LedgerError } from '../../../../protocol/errors.ts';
 import type { EventOrigin } from '../../../../protocol/operations/job-events.ts';
 import type { ListPlace } from '../../../../protocol/operations/job-lists.ts';
-import { firstOffsetFrom } from '../../../search/stored-entries.ts';
+import type { TopicState } from '../../../admin/topics/state/topics.ts';
 import type { BrokerStateMachine } from '../../../state/state-machine.ts';
-import type { TopicState } from '../../../topics/state/topics.ts';
+import { firstOffsetFrom } from '../../../storage/search/stored-entries.ts';
 import type { JournalStart } from '../journal-reader.ts';
 
 const LOST_END = 'its log has lost its end since the cursor was made, as in a restore or a forced promotion';

@@ -4,7 +4,7 @@ import { Property } from '../../../../protocol/properties.ts';
 import { DEFAULT_BATCH_LIMITS } from '../../../../protocol/record-batch.ts';
 import { BatchReader } from '../../../../protocol/record-batch-reader.ts';
 import { MAX_TEXT } from '../../../../protocol/schema.ts';
-import type { QueueState } from '../../../topics/state/topics.ts';
+import type { QueueState } from '../../../admin/topics/state/topics.ts';
 import { Locator } from '../../lists/candidates.ts';
 import type { Fact, JournalReader } from '../journal-reader.ts';
 import type { EventParts } from '../parts.ts';

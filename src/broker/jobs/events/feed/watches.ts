@@ -1,7 +1,7 @@
 import { LedgerError } from '../../../../protocol/errors.ts';
 import type { JournalEvent } from '../../../../protocol/operations/job-events.ts';
-import type { Deadlines } from '../../../deadlines.ts';
-import type { Session } from '../../../session.ts';
+import type { Deadlines } from '../../../requests/deadlines.ts';
+import type { Session } from '../../../requests/session.ts';
 import type { Owner } from '../state/journal.ts';
 
 /** Requests for events that may wait at a time. Clients repeat the others. */

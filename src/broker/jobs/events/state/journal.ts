@@ -21,9 +21,9 @@ import { hash } from 'node:crypto';
 import { readU16, readU32, readU53, writeU16, writeU32, writeU53 } from '../../../../base/bytes.ts';
 import { JOURNAL_EVENTS, type JournalEvent } from '../../../../protocol/operations/job-events.ts';
 import type { AppliedEntry } from '../../../../replica/types.ts';
-import type { Checkpoint } from '../../../pop/state/checkpoints.ts';
-import type { PopQueueAddress } from '../../../pop/state/pop-queue.ts';
 import type { JournalStore } from '../../../ports.ts';
+import type { Checkpoint } from '../../pop/state/checkpoints.ts';
+import type { PopQueueAddress } from '../../pop/state/pop-queue.ts';
 
 /** Neighbouring offsets that share a chain, and can share an item. */
 export const BLOCK = 32;

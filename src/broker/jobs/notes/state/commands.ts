@@ -1,5 +1,5 @@
 import type { NoteKind } from '../../../../protocol/operations/notes.ts';
-import { LevelOf } from '../../../settings/state/feature-level.ts';
+import { LevelOf } from '../../../admin/settings/state/feature-level.ts';
 import { command, field, number, text } from '../../../state/command.ts';
 
 /** The receipt of a job, its id, and the content of the note. */

@@ -1,6 +1,6 @@
-import { LevelOf } from '../../../settings/state/feature-level.ts';
+import { LevelOf } from '../../../admin/settings/state/feature-level.ts';
+import type { TopicState, Topics } from '../../../admin/topics/state/topics.ts';
 import type { StateTable } from '../../../state/state-table.ts';
-import type { TopicState, Topics } from '../../../topics/state/topics.ts';
 
 /** The parts of the broker state that the table uses. */
 interface Tables {

@@ -1,10 +1,10 @@
 import { createHash } from 'node:crypto';
 import * as fc from 'fast-check';
 import { describe, expect, test, vi } from 'vitest';
-import { BatchIndexes } from '../../../../../src/broker/pull/batch-indexes.ts';
-import type { DeliveryReference } from '../../../../../src/broker/references/state/delivery.ts';
-import { seriesLength } from '../../../../../src/broker/references/state/reference-series.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../../../../src/broker/settings/state/feature-level.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../../src/broker/admin/settings/state/feature-level.ts';
+import type { DeliveryReference } from '../../../../../src/broker/sending/references/state/delivery.ts';
+import { seriesLength } from '../../../../../src/broker/sending/references/state/reference-series.ts';
+import { BatchIndexes } from '../../../../../src/broker/streams/pull/batch-indexes.ts';
 import { ReceivedBatch, type ReceivedMessage } from '../../../../../src/client/message.ts';
 import { ENTRY_HEADER_BYTES } from '../../../../../src/log/layout.ts';
 import { compressor } from '../../../../../src/protocol/body-codecs.ts';

@@ -1,6 +1,6 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import type { RetainedQueue } from '../../../../../src/broker/retention/extended/state/retained-queue.ts';
+import type { RetainedQueue } from '../../../../../src/broker/storage/retention/extended/state/retained-queue.ts';
 import type { Assignment } from '../../../../../src/protocol/operations/groups.ts';
 import type { PullResponse } from '../../../../../src/protocol/operations/pull.ts';
 import { Op, type ResponseBody } from '../../../../../src/protocol/operations.ts';

@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { JournalReader } from '../../../../../src/broker/jobs/events/journal-reader.ts';
 import { JobJournal } from '../../../../../src/broker/jobs/events/state/journal.ts';
-import type { Segments } from '../../../../../src/broker/retention/state/segments.ts';
+import type { Segments } from '../../../../../src/broker/storage/retention/state/segments.ts';
 import { OpenFiles } from '../../../../../src/log/indexes/open-files.ts';
 import { type JournalEvent, MAX_EVENTS } from '../../../../../src/protocol/operations/job-events.ts';
 import type { AppliedEntry } from '../../../../../src/replica/types.ts';

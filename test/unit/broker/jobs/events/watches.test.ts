@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
-import { Deadlines } from '../../../../../src/broker/deadlines.ts';
 import { MAX_WATCHES, type Watch, Watches } from '../../../../../src/broker/jobs/events/feed/watches.ts';
 import { Owner } from '../../../../../src/broker/jobs/events/state/journal.ts';
-import type { Session } from '../../../../../src/broker/session.ts';
+import { Deadlines } from '../../../../../src/broker/requests/deadlines.ts';
+import type { Session } from '../../../../../src/broker/requests/session.ts';
 import { FakeClock } from '../../../../tools/support/fake-clock.ts';
 
 const OWNER = new Owner('mails', 1);

@@ -3,7 +3,7 @@ import { resultAdvice, resultFindings } from '../../../../../src/dashboard/diagn
 import { LedgerError } from '../../../../../src/protocol/errors.ts';
 import { LARGE_RESULTS_TOPIC, RESULTS_TOPIC } from '../../../../../src/protocol/names.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
-import { DAY, SEGMENT } from '../../retention/backlog/small-disks.ts';
+import { DAY, SEGMENT } from '../../storage/retention/backlog/small-disks.ts';
 import { idOf, JOBS, LARGE, Results } from './results.ts';
 
 async function reportsOf(jobs: Results) {

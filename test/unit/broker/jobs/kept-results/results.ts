@@ -3,7 +3,7 @@ import { RESULTS_TOPIC } from '../../../../../src/protocol/names.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
 import { Property } from '../../../../../src/protocol/properties.ts';
 import { makeBatch } from '../../../../tools/support/fake-broker.ts';
-import { DAY, SmallDisks } from '../../retention/backlog/small-disks.ts';
+import { DAY, SmallDisks } from '../../storage/retention/backlog/small-disks.ts';
 
 const idHigh = Uint8Array.of(9, 9, 9, 9, 9, 9, 9, 9);
 export const JOBS = { topic: 'jobs', group: 'g' };

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
+import { OffsetRuns } from '../../../../../src/broker/jobs/pop/state/offset-runs.ts';
 import { CountedRuns } from '../../../../../src/broker/jobs/state/counted-runs.ts';
-import { OffsetRuns } from '../../../../../src/broker/pop/state/offset-runs.ts';
 import { Prng } from '../../../../sim/prng.ts';
 
 test('counts by blocks agree with counts by runs', () => {

@@ -1,0 +1,27 @@
+import { GROUP_MARKS } from '../../../protocol/group-mark.ts';
+import { Perm } from '../../../protocol/perm.ts';
+import type { TopicRecord } from '../../../routing/records.ts';
+import type { BrokerStateMachine } from '../../state/state-machine.ts';
+import { placeOf } from './state/topic-records.ts';
+
+/**
+ * Why the leader must not propose a record: it would delete open queues with messages here. A removal closes queues
+ * first, so the record's author has not known them.
+ * @returns null if it may
+ */
+export function overlookedQueues(state: BrokerStateMachine, record: TopicRecord): string | null {
+  const { brokerName, timers, topics, transactions } = state;
+  if (record.deleted || placeOf(record.placement, brokerName) !== undefined) return null;
+  const topic = topics.named(record.name);
+  if (topic === undefined || topics.verdict(record, false) !== 'drop') return null;
+  if (GROUP_MARKS[state.setting('groupMark')] === 'removed' && !state.givenUp.has(brokerName)) return null;
+  if (placeOf(topic.placement, brokerName)?.perm === Perm.read) return null;
+
+  // Timers are not counted by topic, so any one may be for these queues.
+  const mayGetMessages = !timers.levels.isEmpty || timers.wheel.pending > 0 || transactions.halfMessages.size > 0;
+  if (!mayGetMessages && topic.queues.every(({ messageCount }) => messageCount === 0)) return null;
+
+  const keep = `'ledgermq topic update ${topic.name} --group ${brokerName} --queues ${topic.queues.length}'`;
+  const giveUp = `'ledgermq cluster remove ${brokerName} --force'`;
+  return `a change of ${topic.name} omits its queues in broker group ${brokerName}, and would delete their messages: add them again with ${keep}, or give up that whole group with ${giveUp}`;
+}

@@ -1,0 +1,133 @@
+import { assert } from '../../../../base/assert.ts';
+import { type QueueState, queueKey } from '../../../admin/topics/state/topics.ts';
+import type { Checkpoint } from '../state/checkpoints.ts';
+import { NO_IDS, type Skipped } from '../state/pop-queue.ts';
+
+/** Cursor of a queue that is reserved as a whole: no message lies behind it, so no take can begin. */
+export const WHOLE_QUEUE = Number.POSITIVE_INFINITY;
+
+/** What the open reservations of one group hold. */
+interface Holdings {
+  open: number;
+  /** By queueKey(): the last reservation of new messages. The next take begins at its cursor. */
+  readonly queues: Map<number, Reservation>;
+  /**
+   * By queueKey(): the ids of reserved checkpoints, each with whether some of its messages stay visible. A pop's
+   * checkpoints in several queues have the same id.
+   */
+  readonly checkpoints: Map<number, Map<number, boolean>>;
+}
+
+/** All that one attempt keeps from other pops until its entry is applied or has failed. */
+export class Reservation {
+  readonly group: string;
+  readonly queue: QueueState;
+  readonly #holdings: Holdings;
+  readonly #releases: (() => void)[] = [];
+  readonly #checkpoints = new Set<number>();
+  #cursor: number | undefined;
+  #isReleased = false;
+
+  constructor(group: string, queue: QueueState, holdings: Holdings) {
+    this.group = group;
+    this.queue = queue;
+    this.#holdings = holdings;
+  }
+
+  /** undefined: it holds no new messages. */
+  get cursor(): number | undefined {
+    return this.#cursor;
+  }
+
+  /** Holds the new messages before `cursor`. Further takes can be proposed behind them at once. */
+  holdUpTo(cursor: number): void {
+    assert(!this.#isReleased, 'a released reservation holds nothing');
+    this.#cursor = cursor;
+    this.#holdings.queues.set(keyOf(this.queue), this);
+  }
+
+  /** @param isSplit some of its messages may stay visible */
+  holdCheckpoint({ id }: Checkpoint, isSplit: boolean): void {
+    assert(!this.#isReleased, 'a released reservation holds nothing');
+    const { checkpoints } = this.#holdings;
+    const key = keyOf(this.queue);
+    const ofQueue = checkpoints.get(key) ?? new Map<number, boolean>();
+    checkpoints.set(key, ofQueue.set(id, isSplit));
+    this.#checkpoints.add(id);
+  }
+
+  dropCheckpoint({ id }: Checkpoint): void {
+    if (this.#checkpoints.delete(id)) this.#holdings.checkpoints.get(keyOf(this.queue))?.delete(id);
+  }
+
+  /** For something that is held elsewhere, such as a share of a limit. */
+  onRelease(release: () => void): void {
+    assert(!this.#isReleased, 'a released reservation holds nothing');
+    this.#releases.push(release);
+  }
+
+  /**
+   * @param isDelivered if not, the takes that were proposed behind this one will be fenced, so their cursor is void,
+   * too
+   */
+  release(isDelivered: boolean): void {
+    assert(!this.#isReleased, 'a reservation is released once');
+    this.#isReleased = true;
+    const { queues, checkpoints } = this.#holdings;
+    const key = keyOf(this.queue);
+    if (this.#cursor !== undefined && (!isDelivered || queues.get(key) === this)) queues.delete(key);
+    for (const id of this.#checkpoints) checkpoints.get(key)?.delete(id);
+    for (const release of this.#releases) release();
+  }
+}
+
+/**
+ * The messages for which an entry is being prepared or is pending. Searches leave them out. This is only the leader's
+ * memory, and it only saves work: apply fences a second entry for the same messages.
+ */
+export class Reservations {
+  readonly #byGroup = new Map<string, Holdings>();
+
+  /** @returns a reservation that holds nothing yet. The caller must release it */
+  open(group: string, queue: QueueState): Reservation {
+    const holdings = this.#byGroup.get(group) ?? { open: 0, queues: new Map(), checkpoints: new Map() };
+    if (holdings.open++ === 0) this.#byGroup.set(group, holdings);
+    const reservation = new Reservation(group, queue, holdings);
+    reservation.onRelease(() => {
+      if (--holdings.open === 0 && this.#byGroup.get(group) === holdings) this.#byGroup.delete(group);
+    });
+    return reservation;
+  }
+
+  hasAny(group: string): boolean {
+    return this.#byGroup.has(group);
+  }
+
+  /** Where the next take begins; undefined: no new messages of the queue are reserved. */
+  cursor(group: string, queue: QueueState): number | undefined {
+    return this.#byGroup.get(group)?.queues.get(keyOf(queue))?.cursor;
+  }
+
+  checkpoints(group: string, queue: QueueState): Skipped {
+    return this.#byGroup.get(group)?.checkpoints.get(keyOf(queue)) ?? NO_IDS;
+  }
+
+  /** Ids of the reserved checkpoints of which some messages stay visible. */
+  splitting(group: string, queue: QueueState): number[] {
+    return [...(this.#byGroup.get(group)?.checkpoints.get(keyOf(queue)) ?? [])].flatMap(([id, isSplit]) =>
+      isSplit ? [id] : [],
+    );
+  }
+
+  /** An operator has moved the group, so its pending takes will be fenced. */
+  voidCursors(group: string): void {
+    this.#byGroup.get(group)?.queues.clear();
+  }
+
+  /** Reservations that are still open have no effect from here on. */
+  clear(): void {
+    this.#byGroup.clear();
+  }
+}
+
+const keyOf = ({ topic, queueId }: QueueState): number => queueKey(topic.id, queueId);

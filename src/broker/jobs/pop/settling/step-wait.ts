@@ -1,0 +1,46 @@
+import type { BrokerContext } from '../../../context.ts';
+import type { Deadline } from '../../../requests/deadlines.ts';
+
+const CHECK_MS = 100;
+
+/**
+ * Holds requests that postpone a job while a step of log time is pending, which would cut their delays short
+ * (../../../sending/delay/clock-wait.ts). A refusal would not do: the step also ends the job's delivery, so a pop could take the
+ * job before the request is repeated.
+ */
+export class StepWait implements Deadline {
+  readonly #context: BrokerContext;
+  readonly #requests: (() => void)[] = [];
+  dueMs = 0;
+  slot = -1;
+
+  constructor(context: BrokerContext) {
+    this.#context = context;
+  }
+
+  /** @returns false if the request must be served now */
+  holds(serve: () => void): boolean {
+    const { deadlines, limits } = this.#context;
+    if (!this.#isPending || this.#requests.length >= limits.maxPendingCommands) return false;
+
+    this.#requests.push(serve);
+    if (this.slot < 0) deadlines.set(this, CHECK_MS);
+    return true;
+  }
+
+  /** Call it between a look at log time and a search for jobs, so that the requests are proposed first. */
+  releaseIfStepped(): void {
+    if (this.#requests.length === 0 || this.#isPending) return;
+    for (const serve of this.#requests.splice(0)) serve();
+  }
+
+  due(): void {
+    this.releaseIfStepped();
+    if (this.#requests.length > 0) this.#context.deadlines.set(this, CHECK_MS);
+  }
+
+  get #isPending(): boolean {
+    const { leadership, replica } = this.#context;
+    return leadership.ready && replica.clocks.isStepPending();
+  }
+}

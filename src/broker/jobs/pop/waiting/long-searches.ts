@@ -1,0 +1,55 @@
+import { hasFairCapacity } from '../../../../base/fair-share.ts';
+import { oneStep } from '../../../../base/task.ts';
+import type { PopRequest } from '../../../../protocol/operations/pops.ts';
+import type { TopicState } from '../../../admin/topics/state/topics.ts';
+import type { BrokerContext } from '../../../context.ts';
+import { type Refusal, refusal } from '../serving/outcome.ts';
+import type { OpenPop } from './open-pop.ts';
+
+/** A search of so many queues costs as much as the rest of an attempt to serve a pop. */
+const MIN_QUEUES = 100;
+
+export const isLongSearch = ({ queues }: TopicState, { queueId, from }: PopRequest): boolean =>
+  (queueId < 0 || from === 'last') && queues.length >= MIN_QUEUES;
+
+/**
+ * Pops that search many queues, and so wait for budget. Topics rotate. The limits of connections do not bound these
+ * searches: those of a closed connection stay until they are next.
+ */
+export class LongSearches {
+  readonly #context: BrokerContext;
+  readonly #byTopic = new WeakMap<TopicState, number>();
+  #waiting = 0;
+
+  constructor(context: BrokerContext) {
+    this.#context = context;
+  }
+
+  /** @param search runs now or later, and must look at the state again @returns false if too many searches wait */
+  add(pop: OpenPop, topic: TopicState, search: () => void): boolean {
+    const { limits, scheduler, signal } = this.#context;
+    if (!hasFairCapacity(this.#waiting, this.#byTopic.get(topic) ?? 0, limits.maxQueuedPopSearches)) return false;
+    this.#count(topic, 1);
+    pop.become('queued');
+    const task = oneStep(() => {
+      this.#count(topic, -1);
+      pop.become('ready');
+      search();
+    });
+    scheduler.spawn(task, { priority: 'request', key: topic, signal });
+    return true;
+  }
+
+  /**
+   * For a pop that add() has not accepted. An empty answer would tell a first pop from `last` that its group has begun.
+   */
+  get refusal(): Refusal {
+    const max = this.#context.limits.maxQueuedPopSearches;
+    return refusal('BUSY', `${max} pops wait to search large topics, the maximum; try again, or run fewer consumers`);
+  }
+
+  #count(topic: TopicState, change: number): void {
+    this.#waiting += change;
+    this.#byTopic.set(topic, (this.#byTopic.get(topic) ?? 0) + change);
+  }
+}

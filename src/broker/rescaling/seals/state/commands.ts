@@ -1,0 +1,26 @@
+import type { SealPurpose } from '../../../../protocol/operations/seals.ts';
+import { LevelOf } from '../../../admin/settings/state/feature-level.ts';
+import { command, field, flag, number, text } from '../../../state/command.ts';
+
+/** In place of a token, for a consumer group that needs no order. */
+export const KEEP_TOKENS = 0;
+
+export const SEAL_COMMANDS = {
+  topicSeal: command(223, LevelOf.seals, {
+    name: text,
+    incarnation: number,
+    version: number,
+    purpose: field<SealPurpose>(),
+    /** True only in the logs of leaders before 0.8.0. */
+    isLenient: flag,
+  }),
+  /**
+   * The consumer group may pass these seals; without any, some of its keys may. Its fencing tokens continue above
+   * `token`.
+   */
+  sealsPass: command(224, LevelOf.seals, {
+    group: text,
+    seals: field<readonly (readonly [topicId: number, version: number])[]>(),
+    token: number,
+  }),
+};

@@ -1,0 +1,295 @@
+import type { ErrorCode } from '../../../../protocol/errors.ts';
+import { keyLayoutOf, openPlaces } from '../../../../protocol/open-places.ts';
+import type { SealPurpose } from '../../../../protocol/operations/seals.ts';
+import type { AppliedEntry } from '../../../../replica/types.ts';
+import { LevelOf } from '../../../admin/settings/state/feature-level.ts';
+import { type QueueState, queueKey, type TopicState, type Topics } from '../../../admin/topics/state/topics.ts';
+import type { GroupControls } from '../../../jobs/controls/state/group-controls.ts';
+import { StateLimits } from '../../../limits.ts';
+import type { CommandIn, CommandsIn } from '../../../state/command.ts';
+import { type CommandHandler, type CommandResult, resultOf, type StateTable } from '../../../state/state-table.ts';
+import type { Tokens } from '../../../state/tokens.ts';
+import { type GroupState, type Groups, isSelfAssigned } from '../../../streams/groups/state/groups.ts';
+import { KEEP_TOKENS, type SEAL_COMMANDS } from './commands.ts';
+import type { KeyFilter } from './key-filter.ts';
+
+/** A topic that waits for its next record. `version` and `layout` are those of the present one. */
+type Sealing = readonly [version: number, layout: string, purpose: SealPurpose, sinceMs: number, isLenient: boolean];
+/**
+ * The last sealed change of a topic. `closedBy` is the purpose of the one that has closed it in this broker group.
+ * `strictlyClosed` are the broker groups that have been closed since a change that was not lenient. Only snapshots
+ * need them.
+ */
+type Change = readonly [sealedVersion: number, closedBy: SealPurpose | null, strictlyClosed: readonly string[]];
+
+/** Where the messages of a former placement end. It exists until all consumer groups of that time have passed it. */
+export interface Seal {
+  readonly topicId: number;
+  /** Of the last record with that placement. */
+  readonly version: number;
+  readonly purpose: SealPurpose;
+  /** A leader before 0.8.0 has logged it so. It holds like any other, but is dropped at the limit of seals. */
+  readonly isLenient: boolean;
+  /** This broker group takes sends in the placement that follows. */
+  readonly isOpen: boolean;
+  /** By queue id. */
+  readonly ends: readonly number[];
+  /** The other broker groups that have sealed. */
+  readonly peers: readonly string[];
+  readonly waiting: Set<string>;
+  /**
+   * By consumer group: the keys with unfinished messages before the seal, in all broker groups (../stragglers.ts).
+   * Other keys need not wait. Only a leader knows them, so they are not part of the state.
+   */
+  readonly stragglers: Map<string, KeyFilter>;
+  /** The consumer groups whose order by queue is served by key here (../order-by-key.ts). Only a leader knows them. */
+  readonly byKey: Set<string>;
+}
+
+const leadersMemory = (): Pick<Seal, 'stragglers' | 'byKey'> => ({ stragglers: new Map(), byKey: new Set() });
+
+/** Where a queue ends for a reader that stops at the seal. */
+export const endAt = (seal: Seal | undefined, { queueId, nextOffset }: QueueState): number =>
+  seal === undefined ? nextOffset : (seal.ends[queueId] ?? 0);
+
+type PackedSeal = readonly [
+  topicId: number,
+  version: number,
+  purpose: SealPurpose,
+  isLenient: boolean,
+  isOpen: boolean,
+  ends: readonly number[],
+  peers: readonly string[],
+  waiting: readonly string[],
+];
+type Packed = readonly [readonly [number, Sealing][], readonly [number, Change][], readonly PackedSeal[]];
+
+interface SealPorts {
+  readonly brokerName: string;
+  readonly featureLevel: number;
+  readonly topics: Topics;
+  readonly groups: Groups;
+  readonly controls: GroupControls;
+  readonly tokens: Tokens;
+}
+
+/** Broadcasting members have no common offsets, which could tell when they have finished. */
+export const consumes = ({ offsets, plan }: GroupState, { id, queues }: TopicState): boolean =>
+  plan.strategy !== 'broadcasting' &&
+  offsets.size > 0 &&
+  queues.some(({ queueId }) => offsets.has(queueKey(id, queueId)));
+
+/** Readers that neither own nor lock a queue have no order and no fencing tokens. */
+function hasSoleReader(group: GroupState | undefined, { topic, queueId }: QueueState): boolean {
+  if (group === undefined || group.members.size === 0) return false;
+  return !isSelfAssigned(group) || group.locks?.has(queueKey(topic.id, queueId)) === true;
+}
+
+/**
+ * Keeps the order of keys while a topic's queues change. docs/internals/decisions/0044-seals.md has the steps. All maps
+ * are by topic id.
+ */
+export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
+  readonly name = 'seals';
+  readonly level = LevelOf.seals;
+  readonly #ports: SealPorts;
+  readonly #groupChanged: (group: string) => void;
+  readonly #sealing = new Map<number, Sealing>();
+  readonly #changes = new Map<number, Change>();
+  /** Oldest first. */
+  readonly #seals = new Map<number, readonly Seal[]>();
+
+  constructor(ports: SealPorts, groupChanged: (group: string) => void) {
+    this.#ports = ports;
+    this.#groupChanged = groupChanged;
+  }
+
+  get isIdle(): boolean {
+    return this.#sealing.size + this.#seals.size === 0;
+  }
+
+  /** Keys may have newer messages in another broker group while their older ones are still here. */
+  get sharesKeys(): boolean {
+    return this.#sealing.size > 0 || this.all().some(({ peers }) => peers.length > 0);
+  }
+
+  get sealing(): ReadonlyMap<number, Sealing> {
+    return this.#sealing;
+  }
+
+  all(): Seal[] {
+    return [...this.#seals.values()].flat();
+  }
+
+  of(topicId: number): readonly Seal[] {
+    return this.#seals.get(topicId) ?? [];
+  }
+
+  closedBy(topicId: number): SealPurpose | null {
+    return this.#changes.get(topicId)?.[1] ?? null;
+  }
+
+  /** For a batch whose queue was chosen by a key, in the route of this version. ROUTE_CHANGED is final. */
+  refusal({ id }: TopicState, routeVersion: number): 'QUEUES_CLOSED' | 'ROUTE_CHANGED' | null {
+    if (routeVersion <= (this.#changes.get(id)?.[0] ?? 0)) return 'ROUTE_CHANGED';
+    return this.#sealing.has(id) ? 'QUEUES_CLOSED' : null;
+  }
+
+  /** The first seal that the consumer group has not passed. */
+  before(group: string, topicId: number): Seal | undefined {
+    return this.#seals.size === 0 ? undefined : this.#seals.get(topicId)?.find(({ waiting }) => waiting.has(group));
+  }
+
+  /** Where the queue ends for the pulls of a consumer group. */
+  endFor(group: string, queue: QueueState): number {
+    const first = this.before(group, queue.topic.id);
+    const stops = first !== undefined && hasSoleReader(this.#ports.groups.named(group), queue);
+    return endAt(stops ? first : undefined, queue);
+  }
+
+  handle(command: CommandsIn<typeof SEAL_COMMANDS>, { index, logTimeMs }: AppliedEntry): CommandResult {
+    if (command.type === 'topicSeal') return resultOf(this.#seal(command, logTimeMs));
+    this.#pass(command, index);
+    return resultOf(null);
+  }
+
+  get #holdsAllGroups(): boolean {
+    return this.#ports.featureLevel >= LevelOf.lenientWaits;
+  }
+
+  #seal(
+    { name, incarnation, version, purpose, isLenient }: CommandIn<typeof SEAL_COMMANDS, 'topicSeal'>,
+    logTimeMs: number,
+  ): ErrorCode | null {
+    const topic = this.#ports.topics.named(name);
+    if (topic === undefined || topic.internal) return 'TOPIC_NOT_FOUND';
+    if (topic.incarnation !== incarnation || topic.version !== version) return 'TOPIC_CONFLICT';
+
+    const lasting = this.of(topic.id).filter((seal) => !(seal.isLenient && this.#holdsAllGroups));
+    if (lasting.length >= StateLimits.maxSealsPerTopic) return 'TOO_MANY';
+
+    // Either of two competing commands may write the next record, and the last seal gives it its purpose.
+    const [, , sealedFor = purpose, , wasLenient = true] = this.#sealing.get(topic.id) ?? [];
+    if (sealedFor !== purpose && this.#ports.featureLevel >= LevelOf.soleSealPurpose) return 'TOPIC_CONFLICT';
+
+    const staysLenient = isLenient && (wasLenient || !this.#holdsAllGroups);
+    this.#sealing.set(topic.id, [version, keyLayoutOf(topic.placement), purpose, logTimeMs, staysLenient]);
+    return null;
+  }
+
+  #pass({ group, seals, token }: CommandIn<typeof SEAL_COMMANDS, 'sealsPass'>, index: number): void {
+    if (seals.length === 0) {
+      this.#ports.tokens.lift(index, token);
+      this.#groupChanged(group);
+    }
+
+    for (const [topicId, version] of seals) {
+      const seal = this.of(topicId).find((each) => each.version === version);
+      const wasWaiting = seal?.waiting.delete(group) === true;
+      if (!wasWaiting) continue;
+
+      this.#set(topicId, this.of(topicId));
+      this.#ports.tokens.lift(index, token);
+      // A new epoch fences the commits and the releases that are on their way, so it is given only where needed.
+      if (token !== KEEP_TOKENS) this.#ports.groups.renewEpochsIn(group, topicId, index);
+      this.#groupChanged(group);
+    }
+  }
+
+  #set(topicId: number, seals: readonly Seal[]): void {
+    const needed = seals.filter(({ waiting }) => waiting.size > 0);
+    if (needed.length > 0) this.#seals.set(topicId, needed);
+    else this.#seals.delete(topicId);
+  }
+
+  /**
+   * Any later record ends the sealing: it has the new placement, or reopens the old one.
+   * @returns whether it has moved keys under a seal
+   */
+  topicChanged(topic: TopicState): boolean {
+    const { brokerName, controls, groups } = this.#ports;
+    const { id: topicId, placement, queues } = topic;
+    const isOpenIn = (name: string): boolean => openPlaces(placement).some((place) => place.brokerName === name);
+    const isOpen = isOpenIn(brokerName);
+
+    const change = this.#changes.get(topicId);
+    const closed = placement.flatMap((place) => (isOpenIn(place.brokerName) ? [] : place.brokerName));
+    const stillStrict = closed.filter((name) => change?.[2].includes(name));
+    if (change !== undefined) {
+      const [sealedVersion, closedBy] = change;
+      this.#changes.set(topicId, [sealedVersion, isOpen ? null : closedBy, stillStrict]);
+    }
+
+    const sealing = this.#sealing.get(topicId);
+    if (sealing === undefined || sealing[0] === topic.version) return false;
+
+    const [version, layout, purpose, , isLenient] = sealing;
+    this.#sealing.delete(topicId);
+    if (layout === keyLayoutOf(placement)) return false;
+
+    // The end of a drain must not bring back a queue that an operator has moved since.
+    const closedBy = purpose === 'move' ? purpose : (change?.[1] ?? purpose);
+    this.#changes.set(topicId, [version, isOpen ? null : closedBy, isLenient ? stillStrict : closed]);
+
+    const ends = queues.map(({ nextOffset }) => nextOffset);
+    const peers = placement.flatMap((place) => (place.brokerName === brokerName ? [] : place.brokerName));
+    const waits = (group: GroupState): boolean => {
+      if (!consumes(group, topic)) return false;
+      return !isLenient || this.#holdsAllGroups || controls.of(group.name)?.settings.order === 'key';
+    };
+    const waitingGroups = groups.consumersOf(topic).filter(waits);
+    const waiting = new Set(waitingGroups.map(({ name }) => name));
+
+    const seal: Seal = { topicId, version, purpose, isLenient, isOpen, ends, peers, waiting, ...leadersMemory() };
+    this.#set(topicId, [...this.of(topicId), seal]);
+    if (this.#holdsAllGroups) this.#dropSurplus(topicId);
+    return true;
+  }
+
+  /** Lenient seals do not count towards the limit, so the oldest one makes room. */
+  #dropSurplus(topicId: number): void {
+    const seals = this.of(topicId);
+    if (seals.length <= StateLimits.maxSealsPerTopic) return;
+
+    const surplus = seals.find(({ isLenient }) => isLenient);
+    if (surplus === undefined) return;
+
+    const remaining = seals.filter((seal) => seal !== surplus);
+    this.#set(topicId, remaining);
+    for (const group of surplus.waiting) this.#groupChanged(group);
+  }
+
+  topicDropped({ id }: TopicState): void {
+    for (const rows of [this.#sealing, this.#changes, this.#seals]) rows.delete(id);
+  }
+
+  clear(): void {
+    for (const rows of [this.#sealing, this.#changes, this.#seals]) rows.clear();
+  }
+
+  pack(): Packed {
+    const packSeal = (seal: Seal): PackedSeal => [
+      seal.topicId,
+      seal.version,
+      seal.purpose,
+      seal.isLenient,
+      seal.isOpen,
+      seal.ends,
+      seal.peers,
+      [...seal.waiting],
+    ];
+    return [[...this.#sealing], [...this.#changes], this.all().map(packSeal)];
+  }
+
+  unpack(packed: unknown): void {
+    const [sealing, changes, seals] = packed as Packed;
+    for (const row of sealing) this.#sealing.set(...row);
+    for (const row of changes) this.#changes.set(...row);
+
+    for (const [topicId, version, purpose, isLenient, isOpen, ends, peers, groups] of seals) {
+      const waiting = new Set(groups);
+      const seal: Seal = { topicId, version, purpose, isLenient, isOpen, ends, peers, waiting, ...leadersMemory() };
+      this.#set(topicId, [...this.of(topicId), seal]);
+    }
+  }
+}

@@ -1,0 +1,65 @@
+import type { QueueState } from '../../admin/topics/state/topics.ts';
+import type { BrokerContext } from '../../context.ts';
+import type { BrokerStateMachine } from '../../state/state-machine.ts';
+import { isAfter } from './state/timer-wheel.ts';
+import { type TimerUnit, timersIn } from './timer-walk.ts';
+
+const UNITS_PER_READ = 1_024;
+
+/** The timers that waited in a level or a bucket at one moment. */
+interface TimerRange {
+  readonly queue: QueueState;
+  readonly from: number;
+  readonly waited: (timeMs: number, position: number) => boolean;
+}
+
+/**
+ * Walks over the timers that wait at the moment of the call, at the leader.
+ * @param count gets them in rounds. Small buckets share a round, because their references are often neighbours in the
+ * log
+ * @returns false if it may have missed some
+ */
+export async function recount(
+  context: BrokerContext,
+  count: (units: readonly TimerUnit[]) => Promise<void>,
+): Promise<boolean> {
+  const { leadership, scheduler, state } = context;
+  const round: TimerUnit[] = [];
+
+  for (const { queue, from, waited } of timerRanges(state)) {
+    for await (const units of timersIn({ scheduler, unitsPerRead: UNITS_PER_READ }, queue, from, waited)) {
+      if (!leadership.ready) return false;
+      round.push(...units);
+      if (round.length >= UNITS_PER_READ) await count(round.splice(0));
+    }
+    // Units were deleted meanwhile.
+    if (queue.minOffset > from) return false;
+  }
+
+  await count(round);
+  return true;
+}
+
+/** The timers that wait now. Later deliveries and moves do not change the result. */
+function timerRanges({ endPosition, relocated, timers: { levels, wheel } }: BrokerStateMachine): TimerRange[] {
+  const ranges: TimerRange[] = [];
+  for (let level = 1; level <= levels.count; level++) {
+    if (levels.pending(level) === 0) continue;
+    const waited = (_timeMs: number, position: number): boolean => position < endPosition;
+    ranges.push({ queue: levels.known(level) as QueueState, from: levels.delivered(level), waited });
+  }
+
+  const { cursor } = wheel;
+  for (const bucket of wheel.buckets()) {
+    if (wheel.pendingIn(bucket) === 0) continue;
+    const queue = wheel.known(bucket) as QueueState;
+    const movedPosition = wheel.movedPositionOf(bucket);
+    const waited = (dueMs: number, position: number): boolean =>
+      position > movedPosition &&
+      position < endPosition &&
+      isAfter(dueMs, position, cursor) &&
+      !relocated.isMoved(position);
+    ranges.push({ queue, from: queue.minOffset, waited });
+  }
+  return ranges;
+}

@@ -1,0 +1,53 @@
+import type { PlacedReferences } from '../../../state/state-table.ts';
+import type { DeliveryReference } from '../../references/state/delivery.ts';
+
+/** Numbers for each unit in a command that moves it: its position, the position of its batch, its due time. */
+const UNIT_FIELDS = 3;
+
+/** Consecutive messages of a moved unit, which wait as one reference from now on. */
+export interface MovedPart {
+  readonly reference: DeliveryReference;
+  /** Position of the reference. */
+  readonly at: number;
+  /** Index that its first message had in the unit's batch. */
+  readonly first: number;
+}
+
+/** A waiting unit that retention moves to the log's head. */
+export interface MovedUnit {
+  readonly position: number;
+  readonly batch: number;
+  readonly dueMs: number;
+  /** Ascending. The messages that they leave out are cancelled. */
+  readonly parts: MovedPart[];
+}
+
+/**
+ * `slices` has two numbers for each reference: the number of its unit, and `first`. Without it, each unit has one
+ * reference.
+ */
+interface MoveCommand {
+  readonly units: readonly number[];
+  readonly slices?: readonly number[];
+}
+
+/** @returns null if the references do not match the units */
+export function movedUnitsOf({ units, slices }: MoveCommand, placed: PlacedReferences): MovedUnit[] | null {
+  const { references } = placed;
+  const isMatch =
+    slices === undefined ? units.length === UNIT_FIELDS * references.length : slices.length === 2 * references.length;
+  if (!isMatch || units.length % UNIT_FIELDS !== 0) return null;
+
+  const moved: MovedUnit[] = [];
+  for (let at = 0; at < units.length; at += UNIT_FIELDS) {
+    const [position, batch, dueMs] = units.slice(at, at + UNIT_FIELDS) as [number, number, number];
+    moved.push({ position, batch, dueMs, parts: [] });
+  }
+
+  for (const [i, reference] of references.entries()) {
+    const unit = moved[slices?.[2 * i] ?? i];
+    if (unit === undefined) return null;
+    unit.parts.push({ reference, at: placed.referencePosition(i), first: slices?.[2 * i + 1] ?? 0 });
+  }
+  return moved;
+}

@@ -1,0 +1,420 @@
+import { readU32 } from '../../../base/bytes.ts';
+import { type Budget, oneStep, type Task } from '../../../base/task.ts';
+import { NEWEST_CODEC } from '../../../protocol/body-codecs.ts';
+import type { ErrorCode, LedgerError } from '../../../protocol/errors.ts';
+import { ERRORS, errorCodeOf } from '../../../protocol/errors.ts';
+import {
+  droppedOfOffset,
+  ReplicationMode,
+  type SendPart,
+  type SendRequest,
+} from '../../../protocol/operations/send.ts';
+import { Op } from '../../../protocol/operations.ts';
+import { Perm } from '../../../protocol/perm.ts';
+import type { BatchLimits } from '../../../protocol/record-batch.ts';
+import {
+  BatchFlag,
+  batchChecksum,
+  batchCount,
+  batchDelay,
+  batchFirstSequence,
+  batchFlags,
+  batchHasSequence,
+  batchProducerEpoch,
+  batchProducerId,
+  checkBatch,
+  DEFERRED_FLAGS,
+} from '../../../protocol/record-batch.ts';
+import { type AppliedEntry, EntryType } from '../../../replica/types.ts';
+import { batchRefusal } from '../../admin/access/batch-access.ts';
+import type { QueueState, TopicState } from '../../admin/topics/state/topics.ts';
+import type { BrokerContext } from '../../context.ts';
+import { refusalCode } from '../../context.ts';
+import type { Lifecycle } from '../../lifecycle.ts';
+import { ANY_REQUEST, causeOf } from '../../requests/refusals/causes.ts';
+import { sendCause } from '../../requests/refusals/send-cause.ts';
+import type { Session } from '../../requests/session.ts';
+import { encodeCommand } from '../../state/commands.ts';
+import { type GuardedOp, guardedRefusal, guardedSendCause, holdersOf, replacementOf } from '../dedup/service.ts';
+import { needsHold, pendingStepError } from '../delay/clock-wait.ts';
+import { dueOf } from '../delay/state/timers.ts';
+import { halfRefusal } from '../transactions/state/half-batch.ts';
+import { PendingSends, SendGather } from './pending-sends.ts';
+import { RouteCheck } from './route-check.ts';
+import { UncommittedSequences } from './uncommitted-sequences.ts';
+import { UnversionedSenders } from './unversioned-senders.ts';
+
+const HOLD = encodeCommand({ type: 'timerHold' });
+const NO_OFFSET = -1;
+/** Next sequence after a batch that apply may still reject. NaN equals no sequence, so no batch counts as the next. */
+const UNCERTAIN = Number.NaN;
+
+export type RefusedParts = ReadonlyMap<number, LedgerError>;
+/** Why retention has no room for sends; null if it has. */
+interface SpaceRefusals {
+  /** The disks are full. */
+  all(): ErrorCode | null;
+  /** The topic's extended retention could not keep them. */
+  of(topic: TopicState): LedgerError | null;
+}
+type BatchListener = (queue: QueueState, index: number, batch: Uint8Array, isGuarded: boolean) => void;
+
+/**
+ * Checks sends, proposes their batches and responds. Parts are handled in the order of arrival, so that the log has the
+ * batches of one connection in the order of its frames. Each part has its own result.
+ */
+export class ProduceService implements Lifecycle {
+  readonly #context: BrokerContext;
+  readonly #limits: BatchLimits;
+  #pending: PendingSends;
+  readonly #space: SpaceRefusals;
+  readonly #onProposed: BatchListener;
+  readonly #explain = (error: number, part: SendPart): string => sendCause(this.#context, errorCodeOf(error), part);
+  readonly #uncommitted = new UncommittedSequences();
+  readonly #unversioned = new UnversionedSenders();
+  readonly #routes: RouteCheck;
+
+  /** @param onProposed called after a batch was proposed that is meant to enter its queue at apply */
+  constructor(context: BrokerContext, space: SpaceRefusals, onProposed: BatchListener) {
+    const { limits } = context;
+    this.#space = space;
+    this.#onProposed = onProposed;
+    this.#context = context;
+    this.#limits = {
+      ...limits,
+      maxCount: 65_535,
+      maxCodec: NEWEST_CODEC,
+      knownFlags: BatchFlag.noSequence | DEFERRED_FLAGS,
+    };
+    this.#pending = new PendingSends(limits.maxPendingSends);
+    this.#routes = new RouteCheck(context, (batch) => this.isIntact(batch));
+  }
+
+  get #malformed(): string {
+    return `a send has 1 to ${this.#context.limits.maxPartsPerSend} parts whose sizes add up to its data, and a replication from 0 to 3`;
+  }
+
+  get pendingCount(): number {
+    return this.#pending.size;
+  }
+
+  /** Whether the fields of a batch may be read. */
+  isIntact(batch: Uint8Array): boolean {
+    return checkBatch(batch, this.#limits) === null;
+  }
+
+  /**
+   * Names some connected clients whose sends to the topic have no route version: older ones, and those that choose
+   * their queues.
+   */
+  unversionedSenders(topicId: number): string[] {
+    return this.#unversioned.of(topicId);
+  }
+
+  closed(session: Session): void {
+    this.#unversioned.closed(session);
+  }
+
+  send(session: Session, requestId: number, request: SendRequest, raw: Uint8Array): void {
+    this.#send(session, requestId, request, raw, null);
+  }
+
+  /**
+   * Each part is a guarded batch, which apply stores only if its condition holds: for example, that its deduplication
+   * keys are free.
+   * @param refused parts whose condition cannot be checked now
+   */
+  sendGuarded(
+    op: GuardedOp,
+    session: Session,
+    requestId: number,
+    request: SendRequest,
+    raw: Uint8Array,
+    refused?: RefusedParts,
+  ): void {
+    if (request.oneWay) {
+      session.refuse(requestId, 'BAD_REQUEST', 'a deduplicated send cannot be one-way: set oneWay to 0');
+      return;
+    }
+    this.#send(session, requestId, request, raw, op, refused);
+  }
+
+  #send(
+    session: Session,
+    requestId: number,
+    request: SendRequest,
+    raw: Uint8Array,
+    guarded: GuardedOp | null,
+    refused?: RefusedParts,
+  ): void {
+    const refusal = this.#requestRefusal(request, raw);
+    if (refusal !== null) {
+      this.#refuse(session, requestId, request, refusal, this.#causeOf(refusal));
+      return;
+    }
+
+    const denied = this.#context.access.refusalsToSend(session, request.parts);
+    // Clients of earlier releases read only the numbers of parts, but the text of a refused request.
+    if (denied !== null && denied.parts.size === request.parts.length) {
+      this.#refuse(session, requestId, request, 'NO_PERMISSION', denied.reason);
+      return;
+    }
+
+    const gather = request.oneWay ? null : this.#gather(session, requestId, request.parts, guarded);
+    let at = 0;
+    for (let part = 0; part < request.parts.length; part++) {
+      const { topic, sizeBytes } = request.parts[part] as SendPart;
+      const batch = raw.subarray(at, at + sizeBytes);
+      at += sizeBytes;
+
+      if (denied?.parts.has(part) === true) {
+        gather?.set(part, ERRORS.NO_PERMISSION.number, NO_OFFSET, 0, denied.parts.get(part));
+        this.#noteDropped(session, request, 'NO_PERMISSION', denied.parts.get(part), part);
+        continue;
+      }
+
+      // The quota is checked first, so that a client above its quota does not cost a pass over its bytes.
+      const waitMs = this.#context.quotas.waitMs(session, topic);
+      if (waitMs > 0) {
+        const cause = this.#context.quotas.rateCause(session, topic);
+        this.#context.observations.throttled.add(topic, { topic, cause });
+        gather?.set(part, ERRORS.QUOTA_EXCEEDED.number, NO_OFFSET, waitMs, cause);
+        this.#noteDropped(session, request, 'QUOTA_EXCEEDED', cause, part);
+        continue;
+      }
+
+      const fault = refused?.get(part) ?? this.#sendPart(session, request, part, batch, gather, guarded);
+      if (fault === null) {
+        this.#context.quotas.take(session, topic, batchCount(batch, 0), sizeBytes);
+      } else {
+        const code = typeof fault === 'string' ? fault : fault.code;
+        const cause = typeof fault === 'string' ? undefined : fault.detail;
+        this.#noteDropped(session, request, code, cause, part);
+        gather?.set(part, ERRORS[code].number, NO_OFFSET, 0, cause);
+      }
+    }
+  }
+
+  #refuse(session: Session, requestId: number, request: SendRequest, code: ErrorCode, cause: string): void {
+    this.#noteDropped(session, request, code, cause);
+    if (request.oneWay) return;
+
+    session.refuse(requestId, code, cause);
+    if (this.#context.leadership.ready) this.#context.metrics.sendLatencyMs(0, ERRORS[code].number);
+  }
+
+  /** A one-way send has no answer by which the gateway could count its refusal. */
+  #noteDropped(session: Session, body: SendRequest, code: ErrorCode, cause?: string, part?: number): void {
+    if (body.oneWay) this.#context.observations.refusals.refused(session, { op: Op.send, body }, code, cause, part);
+  }
+
+  #gather(session: Session, requestId: number, parts: readonly SendPart[], guarded: GuardedOp | null): SendGather {
+    const { clock, metrics } = this.#context;
+    const arrivedMs = clock.monotonicMs();
+
+    const explain =
+      guarded === null
+        ? this.#explain
+        : (error: number, part: SendPart) => guardedSendCause(this.#context, errorCodeOf(error), part, guarded);
+    const recordLatency = (error: number): void => metrics.sendLatencyMs(clock.monotonicMs() - arrivedMs, error);
+    return new SendGather(session, requestId, parts, explain, recordLatency);
+  }
+
+  #causeOf(refusal: ErrorCode): string {
+    if (refusal === 'BAD_REQUEST') return this.#malformed;
+    // Only full disks refuse a whole request with BUSY.
+    return causeOf(this.#context, refusal === 'BUSY' ? 'DISK_FULL' : refusal, ANY_REQUEST);
+  }
+
+  #requestRefusal(request: SendRequest, raw: Uint8Array): ErrorCode | null {
+    const refusal = this.#context.leadership.refusal() ?? this.#space.all();
+    if (refusal !== null) return refusal;
+
+    const { parts, replication } = request;
+    if (parts.length === 0 || parts.length > this.#context.limits.maxPartsPerSend) return 'BAD_REQUEST';
+    const isKnownMode = replication >= ReplicationMode.topicMinimum && replication <= ReplicationMode.all;
+    if (!isKnownMode) return 'BAD_REQUEST';
+
+    let total = 0;
+    for (const part of parts) total += part.sizeBytes;
+    return total === raw.length ? null : 'BAD_REQUEST';
+  }
+
+  /**
+   * @returns the error if the part was not proposed; null: its result comes later, or is already set (replication mode
+   * `leader`)
+   */
+  #sendPart(
+    session: Session,
+    request: SendRequest,
+    part: number,
+    batch: Uint8Array,
+    gather: SendGather | null,
+    guarded: GuardedOp | null,
+  ): ErrorCode | LedgerError | null {
+    const { state, replica, metrics } = this.#context;
+    const isGuarded = guarded !== null;
+    const sent = request.parts[part] as SendPart;
+    const { topic: topicName, queueId } = sent;
+
+    const topic = state.topics.named(topicName);
+    if (topic === undefined) return 'TOPIC_NOT_FOUND';
+    if ((topic.perm & Perm.write) === 0) return 'NO_PERMISSION';
+
+    if (sent.routeVersion === undefined) this.#unversioned.add(session, topic.id);
+    const isAdmittedRetry =
+      guarded === 'sendRetries' && sent.routeVersion === undefined && this.#routes.admitsRetry(batch);
+    const misrouted = isAdmittedRetry ? null : this.#routes.refusal(topic, sent, batch);
+    if (misrouted !== null) return misrouted;
+    const queue = topic.queues[queueId];
+    if (queue === undefined) return 'QUEUE_NOT_FOUND';
+    const noRoom = this.#space.of(topic);
+    if (noRoom !== null) return noRoom;
+
+    if (gather !== null && this.#pending.isFullFor(gather.session)) return 'BUSY';
+    const batchFault = checkBatch(batch, this.#limits);
+    if (batchFault !== null) return batchFault;
+    const denial = batchRefusal(this.#context.access, session, 'send', topicName, batch);
+    if (denial !== null) return denial;
+    const isDeferred = (batchFlags(batch, 0) & DEFERRED_FLAGS) !== 0;
+    const stepError = isDeferred || isGuarded ? pendingStepError(this.#context) : null;
+    if (stepError !== null) return stepError;
+    const guardFault =
+      isGuarded && gather !== null ? guardedRefusal(this.#context, gather.session, guarded, batch) : null;
+    if (guardFault !== null) return guardFault;
+    const refusal = this.#deferralRefusal(batch);
+    if (refusal !== null) return refusal;
+
+    const commandRefusal = this.#proposeBefore(batch, guarded);
+    if (commandRefusal !== null) return commandRefusal;
+    const sequenced = batchHasSequence(batch, 0);
+    const type = isGuarded ? EntryType.guarded : EntryType.batch;
+    const index = replica.propose(type, topic.id, queueId, batchChecksum(batch, 0), batch);
+    if (typeof index === 'string') return refusalCode(index);
+
+    this.#routes.proposed(index);
+    const next = sequenced && this.#isNext(queue, batch, index);
+    // Apply may refuse a guarded, delayed or half batch whose sequence is right.
+    const placed = !isGuarded && !isDeferred;
+    if (next) this.#track(queue, batch, index, placed);
+    metrics.messagesIn(topicName, batchCount(batch, 0), batch.length);
+    if (!isDeferred) this.#onProposed(queue, index, batch, isGuarded);
+    if (gather === null) return null;
+
+    const mode = Math.max(request.replication, topic.replication, ReplicationMode.leader);
+    // A batch whose sequence apply may reject must wait for apply, or a rejected batch would be acknowledged.
+    const acknowledgesNow = mode === ReplicationMode.leader && next && placed && replica.quorumIsFresh();
+    if (acknowledgesNow) gather.set(part, 0, NO_OFFSET, replica.logTimeMs());
+    else this.#pending.push(index, gather, part, mode);
+    return null;
+  }
+
+  /** Rejects a batch that apply would reject, before it is in the log. */
+  #deferralRefusal(batch: Uint8Array): ErrorCode | null {
+    const flag = batchFlags(batch, 0) & DEFERRED_FLAGS;
+    if (flag === 0) return null;
+    const { state, replica } = this.#context;
+
+    const { limits } = state.timers;
+    const logTimeMs = replica.logTimeMs();
+    if (flag === BatchFlag.half) return halfRefusal(batch, limits, logTimeMs);
+    const dueMs = dueOf(flag, batchDelay(batch, 0), logTimeMs);
+    return limits.allows(dueMs, logTimeMs, 'send') ? null : 'BAD_DELAY';
+  }
+
+  /**
+   * Proposes the commands that say how a batch is applied: its jobs replace others, or it must not be delivered before
+   * the clocks have reached its time. That hold must be the last entry before the batch.
+   * @returns why that is not possible
+   */
+  #proposeBefore(batch: Uint8Array, guarded: GuardedOp | null): ErrorCode | null {
+    if (guarded === 'sendReplacing') {
+      const refusal = this.#proposeCommand(encodeCommand(replacementOf(batch)));
+      if (refusal !== null) return refusal;
+    }
+    return needsHold(this.#context, batch) ? this.#proposeCommand(HOLD) : null;
+  }
+
+  #proposeCommand(command: Uint8Array): ErrorCode | null {
+    const index = this.#context.replica.propose(EntryType.command, 0, 0, readU32(command, 0), command);
+    return typeof index === 'string' ? refusalCode(index) : null;
+  }
+
+  #isNext(queue: QueueState, batch: Uint8Array, index: number): boolean {
+    const { state, replica } = this.#context;
+    const producerId = batchProducerId(batch, 0);
+    const known = queue.producers.get(producerId);
+
+    // If the producer's state may be forgotten before this batch is applied, apply may reject the sequence.
+    if (known !== undefined) {
+      const entriesAhead = index - 1 - state.appliedIndex;
+      if (!state.producers.outlasts(known, entriesAhead, replica.logTimeMs())) return false;
+    }
+
+    return this.#uncommitted.isNext(queue, producerId, batchProducerEpoch(batch, 0), batchFirstSequence(batch, 0));
+  }
+
+  #track(queue: QueueState, batch: Uint8Array, index: number, placed: boolean): void {
+    // A batch that apply refuses does not advance the sequence, so later batches must wait for apply's result.
+    const nextSequence = placed ? batchFirstSequence(batch, 0) + batchCount(batch, 0) : UNCERTAIN;
+    this.#uncommitted.proposed(queue, batchProducerId(batch, 0), batchProducerEpoch(batch, 0), nextSequence, index);
+  }
+
+  /** Called at apply, in log order. */
+  applied({ index, topicId, queueId, body }: AppliedEntry, error: number, baseOffset: number, logTimeMs: number): void {
+    const pending = this.#pending;
+    this.#uncommitted.applied(topicId, queueId, index);
+    if (pending.firstIndex() !== index) return;
+
+    const mode = pending.firstMode();
+    const part = pending.firstPart();
+    const gather = pending.shift();
+
+    const dropped = error === 0 ? droppedOfOffset(baseOffset) : 0;
+    const holders = dropped === 0 ? undefined : holdersOf(this.#context, topicId, body, dropped);
+    // A half message is acknowledged with the number of its transaction.
+    const isHalf = (batchFlags(body, 0) & BatchFlag.half) !== 0;
+    const offset = isHalf ? baseOffset : this.#context.state.shift.shifted(baseOffset);
+
+    if (mode !== ReplicationMode.all || error !== 0) {
+      gather.set(part, error, offset, logTimeMs, holders);
+      return;
+    }
+
+    this.#context.replica.whenAllInSync(index, (ok) => {
+      if (ok) gather.set(part, 0, offset, logTimeMs, holders);
+      else this.#failInSync(() => gather.set(part, ERRORS.OUTCOME_UNKNOWN.number, NO_OFFSET, logTimeMs));
+    });
+  }
+
+  /** A step-down, or a follower that falls silent, ends the wait of all sends with replication mode `all` together. */
+  #failInSync(answer: () => void): void {
+    this.#context.scheduler.spawn(oneStep(answer), { priority: 'apply', key: this });
+  }
+
+  /**
+   * This replica no longer leads. The next leader may still commit the proposed batches, so the client gets
+   * OUTCOME_UNKNOWN and retries with the same sequence. NOT_LEADER would promise that they were not stored.
+   *
+   * Refusals of later sends may overtake these answers, as BUSY always can. A client keeps an unanswered batch in its
+   * place, with its sequence, whatever happens to the batches behind it.
+   */
+  leadershipLost(): void {
+    const unanswered = this.#pending;
+    // Other entries may get the indexes of these parts before all are answered.
+    this.#pending = new PendingSends(this.#context.limits.maxPendingSends);
+    const { scheduler } = this.#context;
+    scheduler.spawn(answerUnknown(unanswered, scheduler), { priority: 'apply' });
+
+    this.#uncommitted.clear();
+    this.#routes.clear();
+  }
+}
+
+function* answerUnknown(pending: PendingSends, budget: Budget): Task {
+  while (pending.size > 0) {
+    const part = pending.firstPart();
+    pending.shift().set(part, ERRORS.OUTCOME_UNKNOWN.number, NO_OFFSET, 0);
+    if (budget.shouldYield()) yield;
+  }
+}

@@ -1,0 +1,37 @@
+import type { Lifecycle } from '../../lifecycle.ts';
+import type { ArchiveState } from './state.ts';
+
+export const heldCause = (brokerName: string): string =>
+  `broker group ${brokerName} was restored from an archive and is suspended; an operator ends that with \`ledgermq cluster resume\``;
+
+export const supersededCause = (brokerName: string): string =>
+  `broker group ${brokerName} of this site has stopped for the other site; give clients an address of each site. \`ledgermq standby status\` shows more`;
+
+/**
+ * Wraps a service that acts when time has passed. In a suspended broker group, the service learns of the leadership
+ * only when the group resumes. Log time has jumped from the restored entry to the present, so the service would
+ * otherwise deliver, roll back or delete everything at once.
+ */
+export function restingWhileHeld(archive: ArchiveState, service: Lifecycle): Lifecycle {
+  let isWaiting = false;
+
+  return {
+    becameReady: (): void => {
+      isWaiting = archive.isHeld;
+      if (!isWaiting) service.becameReady?.();
+    },
+    afterApply: (): void => {
+      if (archive.isHeld) return;
+      if (isWaiting) service.becameReady?.();
+      isWaiting = false;
+      service.afterApply?.();
+    },
+    leadershipLost: (): void => {
+      isWaiting = false;
+      service.leadershipLost?.();
+    },
+    drained: (session): void => service.drained?.(session),
+    closed: (session): void => service.closed?.(session),
+    close: (): void => service.close?.(),
+  };
+}

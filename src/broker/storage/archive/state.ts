@@ -1,0 +1,135 @@
+import type { AppliedEntry } from '../../../replica/types.ts';
+import { LevelOf } from '../../admin/settings/state/feature-level.ts';
+import type { ForeignTopics } from '../../admin/topics/state/foreign-topics.ts';
+import type { CommandIn, CommandsIn } from '../../state/command.ts';
+import type { CommandHandler, CommandResult, StateTable } from '../../state/state-table.ts';
+import type { Groups } from '../../streams/groups/state/groups.ts';
+import type { OffsetShift } from '../shift/state.ts';
+import type { ARCHIVE_COMMANDS } from './commands.ts';
+
+interface ArchiveStatePorts {
+  readonly groups: Groups;
+  readonly shift: OffsetShift;
+  readonly foreignTopics: ForeignTopics;
+  groupChanged(group: string): void;
+  /** From this entry on, tokens exceed all that another log may have given out. */
+  raiseTokens(entry: AppliedEntry): void;
+}
+
+/** What the replicas of a group must agree on about its archive, a restore from one, and a handover to a standby. */
+export class ArchiveState implements StateTable, CommandHandler<typeof ARCHIVE_COMMANDS> {
+  readonly name = 'archive';
+  readonly level = LevelOf.archive;
+  readonly #ports: ArchiveStatePorts;
+  /** Names this line of the log in the archive; 0: it has no name yet. */
+  historyId = 0;
+  /**
+   * The group was restored and waits for `cluster resume`: clients cannot send or consume, and nothing becomes due or
+   * expires.
+   */
+  isHeld = false;
+  /** Log times of the last restore; 0: there was none. */
+  restoredToMs = 0;
+  resumedAtMs = 0;
+  /** The handover between two sites in which this line of the log began; 0: there was none. */
+  generation = 0;
+  /** The handover for which the group has stopped; 0: it has not. */
+  supersededBy = 0;
+  /**
+   * The group was restored for a drill, which may leave out other broker groups. It ends when the group gets an
+   * archive.
+   */
+  isDrill = false;
+
+  constructor(ports: ArchiveStatePorts) {
+    this.#ports = ports;
+  }
+
+  handle(command: CommandsIn<typeof ARCHIVE_COMMANDS>, entry: AppliedEntry): CommandResult {
+    switch (command.type) {
+      case 'historyBegin':
+        this.historyId = command.id;
+        this.isDrill = false;
+        break;
+      case 'drillBegin':
+        this.isDrill = true;
+        this.#ports.foreignTopics.clear();
+        break;
+      case 'restored':
+        this.#continueAt(entry, true);
+        break;
+      case 'promoted':
+        this.generation = command.generation;
+        this.#continueAt(entry, command.isSuspended);
+        break;
+      case 'superseded':
+        this.supersededBy = command.handover;
+        break;
+      case 'reinstated':
+        this.generation = command.generation;
+        this.supersededBy = 0;
+        break;
+      case 'takenBack':
+        if (this.supersededBy > 0) this.#takeBack(command, entry);
+        return { error: 0, results: [this.#ports.shift.current] };
+      case 'offsetsKept':
+        this.#ports.shift.keepUntil(command.term);
+        break;
+      case 'resume':
+        if (this.isHeld) this.#resume(entry.logTimeMs);
+    }
+    return { error: 0, results: [] };
+  }
+
+  /** Other replicas continue the log from this entry. */
+  #continueAt({ index, logTimeMs }: AppliedEntry, isHeld: boolean): void {
+    this.supersededBy = 0;
+    this.isHeld ||= isHeld;
+    if (isHeld) this.restoredToMs = logTimeMs;
+    // A member that still runs is ahead of the log. When it joins again, it continues at the restored offsets.
+    for (const group of this.#ports.groups.endMemberships(index)) this.#ports.groupChanged(group);
+  }
+
+  #takeBack({ generation, keepsOffsets }: CommandIn<typeof ARCHIVE_COMMANDS, 'takenBack'>, entry: AppliedEntry): void {
+    this.generation = generation;
+    this.supersededBy = 0;
+    if (!keepsOffsets) this.#ports.shift.fork(entry.logTimeMs);
+    this.#ports.raiseTokens(entry);
+  }
+
+  #resume(logTimeMs: number): void {
+    this.isHeld = false;
+    this.resumedAtMs = logTimeMs;
+    // The time since the restored entry does not count as idle.
+    for (const name of this.#ports.groups.names()) this.#ports.groups.used(name, logTimeMs);
+  }
+
+  /** The log continues from an earlier point, so the archive may have other entries at the same indexes. */
+  endHistory(): void {
+    this.historyId = 0;
+  }
+
+  clear(): void {
+    this.unpack([0, false, 0, 0]);
+  }
+
+  pack(): unknown {
+    const ofSites =
+      this.generation + this.supersededBy === 0 && !this.isDrill ? [] : [this.generation, this.supersededBy];
+    return [
+      this.historyId,
+      this.isHeld,
+      this.restoredToMs,
+      this.resumedAtMs,
+      ...ofSites,
+      ...(this.isDrill ? [true] : []),
+    ];
+  }
+
+  unpack(packed: unknown): void {
+    const fields = packed as [number, boolean, number, number, number?, number?, boolean?];
+    [this.historyId, this.isHeld, this.restoredToMs, this.resumedAtMs, this.generation = 0, this.supersededBy = 0] =
+      fields;
+    this.isDrill = fields[6] ?? false;
+  }
+}

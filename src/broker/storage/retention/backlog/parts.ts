@@ -1,0 +1,86 @@
+/**
+ * A trim makes at least one run (`../extended/state/runs.ts`) for each queue that it copies. With thousands of queues,
+ * a few dozen trims would use up the state's units. So the backlog of a queue is divided into a limited number of
+ * *parts*, and a trim that needs some of a part copies all of it. That also joins the short runs of earlier trims. With
+ * few queues, a part is a single message or a tiny share of the backlog.
+ */
+
+import type { QueueState } from '../../../admin/topics/state/topics.ts';
+import { StateLimits } from '../../../limits.ts';
+import type { BrokerStateMachine } from '../../../state/state-machine.ts';
+import type { RetainedUnit } from '../extended/state/retained-unit.ts';
+import { runLimitsOf } from '../extended/state/run-limits.ts';
+import type { Gaps } from '../gaps/state/gaps.ts';
+import type { KeptOffsets } from './state/backlogs.ts';
+
+/** With fewer parts, the early copies would take too much of the disks. */
+const MIN_PARTS = 16;
+
+export class BacklogParts {
+  readonly #state: BrokerStateMachine;
+  readonly #kept: KeptOffsets;
+  readonly #gapsOf: (queue: QueueState) => Gaps;
+  /**
+   * A queue has between half of this number of parts, and all of it. Half of the units are left for the runs of
+   * earlier, shorter parts.
+   */
+  readonly #maxParts: number;
+
+  /** @param gapsOf includes the gaps that are only planned */
+  constructor(state: BrokerStateMachine, kept: KeptOffsets, gapsOf: (queue: QueueState) => Gaps) {
+    this.#state = state;
+    this.#kept = kept;
+    this.#gapsOf = gapsOf;
+    this.#maxParts = Math.max(MIN_PARTS, StateLimits.maxRetainedUnits / 2 / kept.size);
+  }
+
+  /** The share of the backlogs that is copied before a trim needs it, at most. */
+  get earlyShare(): number {
+    return 2 / this.#maxParts;
+  }
+
+  /** The offset up to which a queue is copied if a trim needs the messages before `offset`. */
+  endOf(queue: QueueState, offset: number): number {
+    const length = this.#lengthIn(queue);
+    // A part ends at a gap: the finished jobs beyond a trim are not deleted yet, and would be copied.
+    const gap = Math.max(offset, this.#gapsOf(queue).firstFrom(offset - 1));
+    return Math.min(queue.nextOffset, gap, Math.ceil(offset / length) * length);
+  }
+
+  positionsOf(queue: QueueState, units: readonly RetainedUnit[]): number[] {
+    return positionsOf(units, this.#lengthIn(queue));
+  }
+
+  /**
+   * In offsets. Parts begin at its multiples, and it is a power of two, so the parts of a growing backlog contain the
+   * earlier ones.
+   */
+  #lengthIn(queue: QueueState): number {
+    if (Number.isFinite(runLimitsOf(queue.topic, this.#state).spanMs)) return 1;
+    const from = this.#kept.get(queue) as number;
+    const messages = queue.nextOffset - from - this.#gapsOf(queue).countBetween(from, queue.nextOffset);
+    return 2 ** Math.ceil(Math.log2(Math.max(1, messages / this.#maxParts)));
+  }
+}
+
+/**
+ * For each unit: a trim that deletes this position copies the unit again. Short runs go with the oldest one of their
+ * part.
+ * @param length of a part, in offsets
+ */
+export function positionsOf(units: readonly RetainedUnit[], length: number): number[] {
+  const partOf = ({ baseOffset }: RetainedUnit): number => Math.floor(baseOffset / length);
+  const oldest = new Map<number, number>();
+  for (const unit of units)
+    if (unit.count < length)
+      oldest.set(partOf(unit), Math.min(unit.position, oldest.get(partOf(unit)) ?? unit.position));
+  return units.map((unit) => (unit.count < length ? (oldest.get(partOf(unit)) as number) : unit.position));
+}
+
+/**
+ * Where the copying of a backlog continues. If a group has moved back before the copies of a trim that failed, it
+ * begins again.
+ */
+export function firstUncopied({ retained, logMinOffset }: QueueState, keptFrom: number): number {
+  return Math.max(keptFrom, logMinOffset, retained !== null && retained.begin <= keptFrom ? retained.end : 0);
+}

@@ -1,0 +1,60 @@
+import type { QueueState } from '../../../admin/topics/state/topics.ts';
+import type { BrokerContext } from '../../../context.ts';
+import { StateLimits } from '../../../limits.ts';
+import type { KeptOffsets } from '../backlog/state/backlogs.ts';
+import type { Gaps } from './state/gaps.ts';
+
+/**
+ * The backlogs that are worth thinning. Each has the range of offsets in which thinning spares copies, and the gaps
+ * that its queue then has.
+ */
+export type PlannedGaps = ReadonlyMap<QueueState, { readonly from: number; readonly to: number; readonly gaps: Gaps }>;
+export const NO_PLANNED_GAPS: PlannedGaps = new Map();
+
+export const gapsOf = (queue: QueueState, planned: PlannedGaps): Gaps => planned.get(queue)?.gaps ?? queue.gaps;
+
+/**
+ * Finds out, at the leader, which finished jobs a trim need not copy for a backlog. An extended retention may keep some
+ * of them. That depends on the trim, so they count among its other costs (`../trim-costs.ts`), and the relocation
+ * spares them.
+ */
+export class GapPlanner {
+  readonly #context: BrokerContext;
+
+  constructor(context: BrokerContext) {
+    this.#context = context;
+  }
+
+  /** @param upTo the last place before which messages may be deleted */
+  async plan(kept: KeptOffsets, upTo: number): Promise<PlannedGaps> {
+    const { scheduler, state } = this.#context;
+    const ends = await scheduler.run(state.segments.offsetsAt(upTo, scheduler), { priority: 'background' });
+    const byQueue = await scheduler.run(state.gaps.backlogsOf(kept.keys(), scheduler), { priority: 'background' });
+    const planned = new Map(NO_PLANNED_GAPS);
+    let room = StateLimits.maxGaps - state.gaps.size;
+
+    for (const [queue, backlogs] of byQueue) {
+      if (scheduler.shouldYield()) await scheduler.pause('background');
+
+      const keptFrom = kept.get(queue) as number;
+      const to = Math.max(queue.logMinOffset, ends.get(queue.topic.id)?.[queue.queueId] ?? 0);
+      if (keptFrom >= to) continue;
+      if (backlogs.every(({ popped }) => popped === null)) {
+        const removing = state.gaps.removedIn(queue, backlogs, to, scheduler);
+        if ((await scheduler.run(removing, { priority: 'background' })).length === 0) continue;
+      }
+
+      const gaps = await scheduler.run(state.gaps.after(queue, backlogs, to, scheduler), { priority: 'background' });
+      // The batch of the first unfinished job may begin with finished ones.
+      const from = Math.max(queue.minOffset, keptFrom - 1);
+      const added = Math.max(0, gaps.length - queue.gaps.length);
+      if (added > room) continue;
+      const sparesCopies = gaps.countBetween(from, to) > queue.gaps.countBetween(from, to);
+      if (!sparesCopies) continue;
+
+      room -= added;
+      planned.set(queue, { from, to, gaps });
+    }
+    return planned;
+  }
+}

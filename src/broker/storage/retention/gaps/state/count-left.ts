@@ -1,0 +1,34 @@
+import type { ReadonlyRuns } from '../../../../jobs/pop/state/offset-runs.ts';
+import type { OffsetRanges } from '../../../../streams/retries/state/offset-ranges.ts';
+import type { Gaps } from './gaps.ts';
+
+/**
+ * The offsets that a consumer group is going to pass without a delivery. After a reset, an offset can be in all three.
+ */
+export interface Passed {
+  readonly gaps: Gaps;
+  readonly removed: ReadonlyRuns | undefined;
+  readonly sentBack?: Pick<OffsetRanges, 'between'> | undefined;
+}
+
+/**
+ * Number of offsets in [from, to) that are not passed. A trim deletes a range for which this is 0. So subtracting an
+ * offset twice would hide an unfinished message, and lose it.
+ */
+export function countLeft(from: number, to: number, { gaps, removed, sentBack }: Passed): number {
+  if (from >= to) return 0;
+  const deleted = gaps.countBetween(from, to);
+  let passed = deleted;
+
+  if (removed !== undefined) {
+    passed += removed.countBelow(to) - removed.countBelow(from);
+    // Only old removals and resets leave gaps ahead of a group, so the usual count takes no step for each run.
+    for (const [start, end] of deleted === 0 ? [] : removed.runs(from)) {
+      if (start >= Math.min(to, gaps.end)) break;
+      passed -= gaps.countBetween(Math.max(from, start), Math.min(to, end));
+    }
+  }
+
+  for (const [start, end] of sentBack?.between(from, to) ?? []) passed += countLeft(start, end, { gaps, removed });
+  return to - from - passed;
+}

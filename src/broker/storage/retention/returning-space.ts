@@ -1,0 +1,79 @@
+import { StateLimits } from '../../limits.ts';
+import type { Volumes } from './disk-rules.ts';
+
+/** A follower may not have deleted the files of a trim until the log has grown by this share of a segment. */
+const DELETING_SHARE = 1 / 8;
+/** The same in time, for a log that stands still. */
+const DELETING_MS = 1_500;
+
+export interface MadeTrim {
+  /** The start and the end of the log after it. */
+  readonly startPosition: number;
+  readonly endPosition: number;
+  readonly freedBytes: number;
+  /** Its copies out of compressed segments are so much larger than those. */
+  readonly expandedBytes: number;
+  /** Monotonic time. */
+  readonly madeMs: number;
+}
+
+interface LogExtent {
+  readonly filesBegin: number;
+  readonly endPosition: number;
+  readonly segmentBytes: number;
+}
+
+/**
+ * Space that the last steps seem to have taken, but that returns by itself. It must not begin a refusal of sends.
+ * Further copies do not rely on it.
+ *
+ *  - A follower's report can be two steps old. Their copies count as the log's growth since then, so their trims must
+ *    count, too.
+ *  - Copies out of compressed segments shrink again when their own segment is compressed, which is while the next one
+ *    is written.
+ */
+export class ReturningSpace {
+  #trims: readonly MadeTrim[] = [];
+  /** `expandedBytes` of the trim whose copies are being written. */
+  expandingBytes = 0;
+
+  note(trim: MadeTrim): void {
+    this.#trims = [...this.#trims.filter(({ endPosition }) => endPosition > trim.startPosition), trim].slice(
+      -StateLimits.maxTrimPlaces,
+    );
+  }
+
+  /**
+   * The reports have ended a refusal. The log has stood still meanwhile, so their positions do not show which trims
+   * they include. Counting those again would let sends use up the reserve. A recent trim may be missing from them, so
+   * it goes on counting, but only as one step.
+   */
+  sendsResume(nowMs: number, segmentBytes: number): void {
+    this.#trims = this.#trims.map((trim) => ({
+      ...trim,
+      freedBytes: nowMs < trim.madeMs + DELETING_MS ? Math.min(trim.freedBytes, segmentBytes) : 0,
+    }));
+  }
+
+  addTo(volumes: Volumes, { filesBegin, endPosition, segmentBytes }: LogExtent): Volumes {
+    const within = (bytes: number): MadeTrim[] => this.#trims.filter((trim) => trim.endPosition > endPosition - bytes);
+    const spaces = volumes.spaces.map((space) => {
+      const { freeBytes, grownBytes } = space;
+      if (grownBytes === 0) return space;
+      // While the leader has the files of a trim, their space is deducted from the promised one.
+      const unreported = within(grownBytes + DELETING_SHARE * segmentBytes).filter(
+        ({ startPosition }) => startPosition <= filesBegin,
+      );
+      const freedBytes = unreported.reduce((sum, trim) => sum + trim.freedBytes, 0);
+      return { ...space, freeBytes: freeBytes + Math.min(freedBytes, grownBytes + segmentBytes) };
+    });
+
+    const uncompressed = within(segmentBytes + (endPosition % segmentBytes));
+    const expandedBytes = uncompressed.reduce((sum, trim) => sum + trim.expandedBytes, this.expandingBytes);
+    return {
+      ...volumes,
+      spaces,
+      promisedBytes: Math.max(0, volumes.promisedBytes - Math.min(expandedBytes, segmentBytes)),
+    };
+  }
+}

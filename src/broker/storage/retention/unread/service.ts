@@ -1,0 +1,59 @@
+import { LOOKING_MEMBER, type PullRequest } from '../../../../protocol/operations/pull.ts';
+import type { BrokerContext } from '../../../context.ts';
+import type { Lifecycle } from '../../../lifecycle.ts';
+import type { Deadline } from '../../../requests/deadlines.ts';
+import type { PendingCommands } from '../../../requests/proposals/pending-commands.ts';
+
+/** Records, at the leader, the first pull of each unread topic, and the end of its reader's time to catch up. */
+export class FirstPulls implements Deadline, Lifecycle {
+  readonly #context: BrokerContext;
+  readonly #commands: PendingCommands;
+  /** Topics whose `topicPulled` is not applied yet. */
+  readonly #proposed = new Set<number>();
+  dueMs = 0;
+  slot = -1;
+
+  constructor(context: BrokerContext, commands: PendingCommands) {
+    this.#context = context;
+    this.#commands = commands;
+  }
+
+  /** Called for each pull. If the proposal fails, the next pull repeats it. */
+  pulled({ topic: name, member }: PullRequest): void {
+    const { leadership, state } = this.#context;
+    const topic = state.topics.named(name);
+    if (topic === undefined || !state.readers.awaitsPull(topic)) return;
+
+    if (leadership.ready && member !== LOOKING_MEMBER) this.#propose(topic.id);
+  }
+
+  becameReady(): void {
+    this.#checkLater();
+  }
+
+  leadershipLost(): void {
+    this.#context.deadlines.remove(this);
+  }
+
+  due(): void {
+    const { replica, state } = this.#context;
+    for (const topicId of state.readers.catchingUp)
+      if (state.readers.hasHadTime(topicId, replica.logTimeMs())) this.#propose(topicId);
+    this.#checkLater();
+  }
+
+  #checkLater(): void {
+    const { deadlines, leadership, limits, state } = this.#context;
+    if (leadership.ready && state.readers.catchingUp.length > 0) deadlines.set(this, limits.retentionCheckMs);
+  }
+
+  #propose(topicId: number): void {
+    if (this.#proposed.has(topicId)) return;
+
+    this.#proposed.add(topicId);
+    this.#commands.propose({ type: 'topicPulled', topicId }, () => {
+      this.#proposed.delete(topicId);
+      this.#checkLater();
+    });
+  }
+}

@@ -1,0 +1,75 @@
+import type { ErrorCode } from '../../../protocol/errors.ts';
+import { retryTopicOf } from '../../../protocol/names.ts';
+import type { PopRequest } from '../../../protocol/operations/pops.ts';
+import { type QueueState, queueKey } from '../../admin/topics/state/topics.ts';
+import { reachedIn } from '../../jobs/job-state.ts';
+import type { BrokerStateMachine } from '../../state/state-machine.ts';
+import type { RetryCounts } from './retry-counts.ts';
+
+/** The retries of a stream that are due, and neither committed nor sent back again. */
+export interface DueRetries {
+  readonly queue: QueueState;
+  /** None lies before this offset. */
+  readonly from: number;
+  readonly messages: number;
+}
+
+export interface Refusal {
+  readonly code: ErrorCode;
+  readonly text: string;
+}
+
+/** @returns null if the group has no queue of retries */
+export function dueRetriesOf(state: BrokerStateMachine, group: string): DueRetries | null {
+  const queue = state.topics.named(retryTopicOf(group))?.queues[0];
+  if (queue === undefined) return null;
+
+  const from = Math.min(queue.nextOffset, reachedIn(state, group, queue));
+  const sentBack = state.retries.countSentBack(group, queueKey(queue.topic.id, queue.queueId), from, queue.nextOffset);
+  return { queue, from, messages: queue.nextOffset - from - sentBack };
+}
+
+/**
+ * Workers never read the queue of a stream's retries, so they may take a group over only when those are done.
+ *
+ * A group in the pop table has had jobs since its last member. If it has retries, its workers have taken it over under
+ * an earlier release. They go on, because an upgrade must not stop them.
+ * @returns null if the group may pop
+ */
+export function takeoverRefusal(
+  state: BrokerStateMachine,
+  counts: RetryCounts,
+  { group, topic }: PopRequest,
+): Refusal | null {
+  if (state.pop.queuesOf(group) !== undefined || topic === retryTopicOf(group)) return null;
+  return retriesRefusal(state, counts, group, 'workers', 'a stream consumer');
+}
+
+/** Broadcasting members never read the retries either. @returns null if the group may change to broadcasting */
+export function broadcastingRefusal(state: BrokerStateMachine, counts: RetryCounts, group: string): Refusal | null {
+  return retriesRefusal(state, counts, group, 'broadcasting consumers', 'a consumer without broadcasting');
+}
+
+/** @param newcomers cannot run the retries @param runner can */
+function retriesRefusal(
+  state: BrokerStateMachine,
+  counts: RetryCounts,
+  group: string,
+  newcomers: string,
+  runner: string,
+): Refusal | null {
+  const due = dueRetriesOf(state, group);
+  if (due === null) return null;
+
+  const waiting = counts.of(group);
+  if (waiting === null)
+    return { code: 'NOT_READY', text: `the retries of consumer group ${group} are being counted; try again` };
+  if (waiting + due.messages === 0) return null;
+
+  const sentences = [
+    `consumer group ${group} has retries from its stream consumers in broker group ${state.brokerName} (${waiting} waiting, ${due.messages} due), and ${newcomers} cannot run them`,
+    `Stop the ${newcomers}, and run ${runner} until \`ledgermq group lag ${group}\` shows none`,
+    `To give them up, run \`ledgermq group skip ${group} --topic ${retryTopicOf(group)}\` when they are due, or delete the group with its offsets`,
+  ];
+  return { code: 'GROUP_MODE_CONFLICT', text: sentences.join('. ') };
+}
