@@ -3,16 +3,16 @@ import { checkRequest } from '../protocol/frame.ts';
 import { isWait, operationOf, type RequestOp, type Requests, type Responses } from '../protocol/operations.ts';
 import type { PropertyList } from '../protocol/properties.ts';
 import type { RequestKey } from '../protocol/request-key.ts';
-import { backoffMs } from './backoff.ts';
-import type { Connections } from './connections.ts';
-import { type Deadline, DeadlineTimer } from './deadline-timer.ts';
-import { ANSWER_GRACE_MS, type ClientIo, type Link } from './link.ts';
-import { RequestKeys } from './request-keys.ts';
-import { ROUTE_WAIT_MS, type Router } from './router.ts';
-import { Sleeps } from './sleeps.ts';
-import type { Tracing } from './tracing.ts';
+import type { Warnings } from './callbacks/warnings.ts';
+import type { Connections } from './connections/connections.ts';
+import { ANSWER_GRACE_MS, type ClientIo, type Link } from './connections/link.ts';
+import { RequestKeys } from './connections/request-keys.ts';
+import { ROUTE_WAIT_MS, type Router } from './connections/router.ts';
+import type { Tracing } from './tracing/tracing.ts';
 import type { Message } from './types.ts';
-import type { Warnings } from './warnings.ts';
+import { backoffMs } from './waiting/backoff.ts';
+import { type Deadline, DeadlineTimer } from './waiting/deadline-timer.ts';
+import { Sleeps } from './waiting/sleeps.ts';
 
 /** Wait between attempts of a request that reached no leader. */
 const REDIRECT_BACKOFF = { baseMs: 10, factor: 2, capMs: 500, jitter: true } as const;

@@ -1,8 +1,9 @@
 import type { Io } from '../io/io.ts';
+import type { ClientLogger } from './callbacks/warnings.ts';
 import type { OffsetStore } from './consuming/offset-store.ts';
-import type { ReceivedMessage } from './message.ts';
-import type { MessageQueue } from './message-queue.ts';
-import type { OpenTelemetryApi } from './open-telemetry.ts';
+import type { ReceivedMessage } from './messages/message.ts';
+import type { MessageQueue } from './messages/message-queue.ts';
+import type { OpenTelemetryApi } from './tracing/open-telemetry.ts';
 import type { DataOf, ReplyBodyOf, TypedTopic } from './typed/typed-topic.ts';
 import type {
   AllocateMessageQueueStrategy,
@@ -18,7 +19,6 @@ import type {
   SlowHandler,
   Subscription,
 } from './types.ts';
-import type { ClientLogger } from './warnings.ts';
 
 type WithDefaults<D, G> = G & { readonly [K in keyof D & keyof G]-?: Exclude<G[K], undefined> };
 

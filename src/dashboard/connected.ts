@@ -1,5 +1,5 @@
 import type { ClientCore } from '../client/client-core.ts';
-import type { Origin } from '../client/login.ts';
+import type { Origin } from '../client/connections/login.ts';
 import { openCore } from '../client/open-core.ts';
 import type { ClientOptions } from '../client/options.ts';
 import { DASHBOARD_AGENT } from '../protocol/operations/diagnosis.ts';

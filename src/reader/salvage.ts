@@ -4,7 +4,7 @@ import { dueOf } from '../broker/sending/delay/state/timers.ts';
 import { DeliveryEntry } from '../broker/sending/references/state/delivery.ts';
 import { decodeCommand } from '../broker/state/commands.ts';
 import type { BrokerStateMachine } from '../broker/state/state-machine.ts';
-import { ReceivedBatch } from '../client/message.ts';
+import { ReceivedBatch } from '../client/messages/message.ts';
 import { forEachEntry, newEntryView } from '../log/group-codec.ts';
 import { isResultsTopic, isRetryTopic } from '../protocol/names.ts';
 import { BatchFlag, batchDelay, batchFlags, DEFERRED_FLAGS } from '../protocol/record-batch.ts';

@@ -9,7 +9,7 @@ import {
 import type { BrokerStateMachine } from '../broker/state/state-machine.ts';
 import type { Gaps } from '../broker/storage/retention/gaps/state/gaps.ts';
 import { isIntactBatchEntry } from '../broker/streams/pull/intact-entries.ts';
-import { ReceivedBatch } from '../client/message.ts';
+import { ReceivedBatch } from '../client/messages/message.ts';
 import { ENTRY_HEADER_BYTES, Entry } from '../log/layout.ts';
 import type { Unit } from './offline-state.ts';
 import type { LogSource, SourceGroup } from './source.ts';

@@ -1,6 +1,6 @@
 import type { TopicState } from '../broker/admin/topics/state/topics.ts';
 import type { BrokerStateMachine } from '../broker/state/state-machine.ts';
-import { ReceivedBatch } from '../client/message.ts';
+import { ReceivedBatch } from '../client/messages/message.ts';
 import { SCHEDULE_TOPIC, WHEEL_TOPIC } from '../protocol/names.ts';
 import type { Unit } from './offline-state.ts';
 import type { SourceGroup } from './source.ts';

@@ -1,9 +1,9 @@
+import { Warnings } from '../client/callbacks/warnings.ts';
 import { ClientCore, type Reply } from '../client/client-core.ts';
-import type { Connections } from '../client/connections.ts';
-import type { ClientIo } from '../client/link.ts';
+import type { Connections } from '../client/connections/connections.ts';
+import type { ClientIo } from '../client/connections/link.ts';
+import { Router } from '../client/connections/router.ts';
 import { valueOfNote } from '../client/results/note-json.ts';
-import { Router } from '../client/router.ts';
-import { Warnings } from '../client/warnings.ts';
 import { checkRequest } from '../protocol/frame.ts';
 import type { LogLine } from '../protocol/operations/job-events.ts';
 import type { Note } from '../protocol/operations/notes.ts';

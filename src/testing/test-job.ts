@@ -1,7 +1,8 @@
 import type { ClientCore } from '../client/client-core.ts';
 import { Expiry } from '../client/consuming/expiry.ts';
 import { type WorkOptions, workerOptions } from '../client/jobs/job-options.ts';
-import { ReceivedBatch } from '../client/message.ts';
+import { ReceivedBatch } from '../client/messages/message.ts';
+import { guardedOnError, Recipient } from '../client/messages/recipient.ts';
 import { asGiven, type Field, list, refused } from '../client/options/field.ts';
 import { Shape } from '../client/options/shape.ts';
 import { PopHandlers } from '../client/pop/pop-handlers.ts';
@@ -18,7 +19,6 @@ import { PoppedMessage } from '../client/pop/popped-message.ts';
 import { byTag } from '../client/pop/tag-handlers.ts';
 import { POP_ATTEMPTS } from '../client/pop/tag-options.ts';
 import { bytesOf, checkFields, MESSAGE, propertyList, withoutObject } from '../client/producing/message-checks.ts';
-import { guardedOnError, Recipient } from '../client/recipient.ts';
 import { noteJsonOf } from '../client/results/note-json.ts';
 import { ReceiptNotes } from '../client/results/receipt-notes.ts';
 import { KEEP_RESULT } from '../client/results/result-options.ts';

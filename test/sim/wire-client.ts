@@ -1,4 +1,4 @@
-import { Login } from '../../src/client/login.ts';
+import { Login } from '../../src/client/connections/login.ts';
 import type { ClientCredentials } from '../../src/client/options.ts';
 import type { Io } from '../../src/io/io.ts';
 import type { FrameConnection } from '../../src/io/net.ts';

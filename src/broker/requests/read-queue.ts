@@ -8,7 +8,7 @@ const LEAST_READS = 8;
 /**
  * Reads that wait to be answered. A leader confirms many reads together, and must not begin all their answers in one
  * turn. Sessions rotate, and the reads of each begin in their order: a client takes an answer as proof that its earlier
- * requests have begun (src/client/lookup-window.ts).
+ * requests have begun (src/client/connections/lookup-window.ts).
  */
 export class ReadQueue {
   readonly #scheduler: Scheduler;

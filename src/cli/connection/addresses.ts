@@ -1,4 +1,4 @@
-import { splitEndpoints } from '../../client/endpoints.ts';
+import { splitEndpoints } from '../../client/connections/endpoints.ts';
 import { usageError } from '../context.ts';
 
 export const DEFAULT_ENDPOINT = 'ws://127.0.0.1:7460';

@@ -1,7 +1,7 @@
-import { NOT_DIRECT } from '../../client/connections.ts';
-import { withEnvironment } from '../../client/endpoints.ts';
+import { NOT_DIRECT } from '../../client/connections/connections.ts';
+import { withEnvironment } from '../../client/connections/endpoints.ts';
+import { UnreachableError } from '../../client/connections/unreachable-error.ts';
 import type { ClientOptions } from '../../client/options.ts';
-import { UnreachableError } from '../../client/unreachable-error.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { type Context, NoBrokerError, rethrowAsUsage } from '../context.ts';
 import { note } from '../output/output.ts';

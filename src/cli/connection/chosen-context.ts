@@ -1,4 +1,4 @@
-import { splitEndpoints } from '../../client/endpoints.ts';
+import { splitEndpoints } from '../../client/connections/endpoints.ts';
 import type { ClientOptions } from '../../client/options.ts';
 import { DialTls } from '../../io/node/dial-tls.ts';
 import { readSecretFile } from '../../io/node/secret-file.ts';

@@ -1,4 +1,4 @@
-import { USER_VARIABLE } from '../../client/endpoints.ts';
+import { USER_VARIABLE } from '../../client/connections/endpoints.ts';
 import { environmentOf } from '../../config.ts';
 import { readSecretFile } from '../../io/node/secret-file.ts';
 import { ADMIN } from '../../protocol/access/user.ts';

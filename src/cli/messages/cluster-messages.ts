@@ -1,7 +1,7 @@
 import { ADMIN_TIMEOUT_MS } from '../../client/admin/group-port.ts';
 import { type MessageFilter, pullFilter } from '../../client/consuming/message-filter.ts';
-import { ReceivedBatch } from '../../client/message.ts';
-import type { MessageQueue } from '../../client/message-queue.ts';
+import { ReceivedBatch } from '../../client/messages/message.ts';
+import type { MessageQueue } from '../../client/messages/message-queue.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { topicNotFound } from '../../protocol/names.ts';
 import { LOOKING_MEMBER } from '../../protocol/operations/pull.ts';

@@ -1,5 +1,5 @@
 import { equalBytes } from '../../base/bytes.ts';
-import type { MessageQueue } from '../../client/message-queue.ts';
+import type { MessageQueue } from '../../client/messages/message-queue.ts';
 import { checkPriority } from '../../client/producing/priority.ts';
 import { selectByOrderingKeyHash } from '../../client/producing/selector.ts';
 import type { MessageId } from '../../protocol/message-id.ts';

@@ -1,5 +1,5 @@
-import { declaredText } from '../../client/body-text.ts';
-import type { ReceivedMessage } from '../../client/message.ts';
+import { declaredText } from '../../client/messages/body-text.ts';
+import type { ReceivedMessage } from '../../client/messages/message.ts';
 import type { ScheduleOccurrence } from '../../protocol/occurrence.ts';
 import { Property } from '../../protocol/properties.ts';
 

@@ -34,7 +34,7 @@ export function apiReference(): string {
     'It returns:',
     table('client/admin/job-list-types.ts', 'RemovedJobs'),
     '## Received message',
-    table('client/message.ts', 'ReceivedMessage'),
+    table('client/messages/message.ts', 'ReceivedMessage'),
     'A job, which comes from `work()` or `popConsumer()`, also has these members:',
     table('client/pop/popped-message.ts', 'PoppedMessage'),
     '## Handler context',

@@ -9,7 +9,7 @@
 import { counted } from '../../base/counted.ts';
 import { COPY_TIMEOUT_MS, type Copy, CopySender } from '../../client/admin/copy-sender.ts';
 import type { ClientCore } from '../../client/client-core.ts';
-import type { MessageQueue } from '../../client/message-queue.ts';
+import type { MessageQueue } from '../../client/messages/message-queue.ts';
 import { DEFAULT_DEDUP_WINDOW_MS } from '../../protocol/dedup.ts';
 import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
 import { DROPPED } from '../../protocol/operations/send.ts';

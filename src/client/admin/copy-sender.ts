@@ -6,7 +6,7 @@ import type { SendOp } from '../../protocol/operations.ts';
 import { BatchFlag } from '../../protocol/record-batch.ts';
 import { type BatchMessage, batchedSizeBound, encodeBatch } from '../../protocol/record-batch-encoder.ts';
 import { type ClientCore, isRetried } from '../client-core.ts';
-import type { MessageQueue } from '../message-queue.ts';
+import type { MessageQueue } from '../messages/message-queue.ts';
 import { endOf, offsetsOfCopies } from './stored-copies.ts';
 
 /** A copy waits through an election, as a send does. */

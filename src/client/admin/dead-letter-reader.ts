@@ -2,7 +2,7 @@ import { LedgerError } from '../../protocol/errors.ts';
 import { dlqTopicOf } from '../../protocol/names.ts';
 import { MAX_LISTED_JOBS } from '../../protocol/operations/job-lists.ts';
 import { Op, type ResponseBody } from '../../protocol/operations.ts';
-import { ReceivedBatch, type ReceivedMessage } from '../message.ts';
+import { ReceivedBatch, type ReceivedMessage } from '../messages/message.ts';
 import { countGapsFrom } from './backlog.ts';
 import type { DeadLetter, DeadLetterPlace } from './dead-letter.ts';
 import type { GroupPort } from './group-port.ts';

@@ -8,7 +8,7 @@ import { isReservedProperty, Property, type PropertyList } from '../../protocol/
 import { DEFAULT_BATCH_LIMITS } from '../../protocol/record-batch.ts';
 import { checkMessage } from '../../protocol/record-batch-encoder.ts';
 import type { ClientCore } from '../client-core.ts';
-import type { MessageQueue } from '../message-queue.ts';
+import type { MessageQueue } from '../messages/message-queue.ts';
 import { asGiven, flag, refused, text } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import { bytesOf, checkFields, propertyList, withoutObject } from '../producing/message-checks.ts';

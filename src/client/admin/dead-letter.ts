@@ -1,5 +1,5 @@
-import type { ReceivedMessage } from '../message.ts';
-import type { MessageQueue } from '../message-queue.ts';
+import type { ReceivedMessage } from '../messages/message.ts';
+import type { MessageQueue } from '../messages/message-queue.ts';
 
 /** The place of a dead letter. Each broker group has its own dead letters, oldest first. */
 export interface DeadLetterPlace {

@@ -11,7 +11,7 @@ import { Property } from '../../protocol/properties.ts';
 import { isForOtherGroup } from '../consuming/expiry.ts';
 import type { AddOptions } from '../jobs/job-options.ts';
 import type { JobRef } from '../jobs/job-ref.ts';
-import type { ReceivedMessage } from '../message.ts';
+import type { ReceivedMessage } from '../messages/message.ts';
 import { JOB_PROPERTIES, type JobMessage } from '../producing/dedup.ts';
 import { ProducerCore } from '../producing/producer-core.ts';
 import { producerSettings } from '../producing/producer-settings.ts';

@@ -5,7 +5,7 @@
  */
 import { LedgerError } from '../../protocol/errors.ts';
 import { type ClientCore, isRetried } from '../client-core.ts';
-import type { MessageQueue } from '../message-queue.ts';
+import type { MessageQueue } from '../messages/message-queue.ts';
 import { COPY_TIMEOUT_MS, type Copy, CopyRefusal, type CopyTarget, queueNameOf } from './copy-sender.ts';
 import type { DeadLetter } from './dead-letter.ts';
 import { isSealed } from './dead-letter-queue.ts';

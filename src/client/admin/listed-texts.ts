@@ -1,6 +1,6 @@
 /** Lists of jobs for the commands and for HTTP, where states and bodies are text. */
 import { LISTED_STATES } from '../../protocol/operations/job-lists.ts';
-import { declaredText } from '../body-text.ts';
+import { declaredText } from '../messages/body-text.ts';
 import type { JobQuery, ListedJob } from './job-list-types.ts';
 
 export const STATES_WITH_LISTS: readonly JobQuery['state'][] = [...LISTED_STATES, 'finished'];

@@ -1,6 +1,6 @@
 import { Op } from '../../protocol/operations.ts';
 import type { PulledReference } from '../../protocol/pulled-batch.ts';
-import type { MessageQueue } from '../message-queue.ts';
+import type { MessageQueue } from '../messages/message-queue.ts';
 import type { GroupPort } from './group-port.ts';
 
 export const PULL_BYTES = 1024 * 1024;

@@ -12,7 +12,7 @@ import { LedgerError } from '../../protocol/errors.ts';
 import type { SkipState } from '../../protocol/operations/groups.ts';
 import { Op } from '../../protocol/operations.ts';
 import { isTransient } from '../client-core.ts';
-import type { MessageQueue } from '../message-queue.ts';
+import type { MessageQueue } from '../messages/message-queue.ts';
 import { progressIn } from './backlog.ts';
 import type { GroupPort } from './group-port.ts';
 

@@ -3,7 +3,7 @@ import { LedgerError } from '../../protocol/errors.ts';
 import { Op } from '../../protocol/operations.ts';
 import { batchFirstSequence, batchProducerEpoch, batchProducerId } from '../../protocol/record-batch.ts';
 import type { ClientCore } from '../client-core.ts';
-import type { MessageQueue } from '../message-queue.ts';
+import type { MessageQueue } from '../messages/message-queue.ts';
 import { GroupPort } from './group-port.ts';
 import { pullBatches } from './pull-batches.ts';
 

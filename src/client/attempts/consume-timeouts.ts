@@ -1,6 +1,6 @@
 import type { Clock } from '../../io/clock.ts';
 import { LedgerError } from '../../protocol/errors.ts';
-import { DeadlineTimer } from '../deadline-timer.ts';
+import { DeadlineTimer } from '../waiting/deadline-timer.ts';
 
 export const timedOut = (timeoutMs: number): LedgerError =>
   new LedgerError('DEADLINE_EXCEEDED', `a handler took longer than consumeTimeoutMs ${timeoutMs}`);

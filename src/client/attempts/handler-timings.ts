@@ -1,7 +1,7 @@
 import { channel } from 'node:diagnostics_channel';
 import type { Clock, Timer } from '../../io/clock.ts';
-import type { ReceivedMessage } from '../message.ts';
-import type { MessageQueue } from '../message-queue.ts';
+import type { ReceivedMessage } from '../messages/message.ts';
+import type { MessageQueue } from '../messages/message-queue.ts';
 import type { HandledCall, HandlerStatistics, SlowHandler } from '../types.ts';
 
 /** Upper bounds of the histogram in ms, the same as for broker latencies. +Inf is implied. */

@@ -1,6 +1,6 @@
 import type { Clock } from '../../io/clock.ts';
 import { MAX_REASON, MAX_STACK } from '../../protocol/operations/retries.ts';
-import { framesOf, messageKindOf, thrownText } from '../thrown.ts';
+import { framesOf, messageKindOf, thrownText } from '../callbacks/thrown.ts';
 
 const PERIOD_MS = 1_000;
 const STACKS_PER_PERIOD = 200;

@@ -1,8 +1,8 @@
 import { Op } from '../../protocol/operations.ts';
 import { Property } from '../../protocol/properties.ts';
+import { notify } from '../callbacks/notify.ts';
 import type { ClientCore } from '../client-core.ts';
-import type { ReceivedMessage } from '../message.ts';
-import { notify } from '../notify.ts';
+import type { ReceivedMessage } from '../messages/message.ts';
 
 /** If no broker has told its time, no message is expired: handling one too many is the smaller harm. */
 export function isExpired(core: Pick<ClientCore, 'router'>, message: ReceivedMessage): boolean {

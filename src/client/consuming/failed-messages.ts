@@ -1,6 +1,6 @@
 import { inspect } from 'node:util';
-import type { ReceivedMessage } from '../message.ts';
-import type { MessageQueue } from '../message-queue.ts';
+import type { ReceivedMessage } from '../messages/message.ts';
+import type { MessageQueue } from '../messages/message-queue.ts';
 import type { FailedAttempt } from '../types.ts';
 
 /** RocketMQ's lower bound of suspendCurrentQueueTimeMillis. */

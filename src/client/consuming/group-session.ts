@@ -4,7 +4,7 @@ import type { ControlsNotice } from '../../protocol/operations/group-controls.ts
 import type { Assignment, GroupBegin, GroupJoinRequest } from '../../protocol/operations/groups.ts';
 import { Op } from '../../protocol/operations.ts';
 import { type ClientCore, isRetried } from '../client-core.ts';
-import type { Link } from '../link.ts';
+import type { Link } from '../connections/link.ts';
 
 export interface GroupSessionOptions {
   readonly group: string;

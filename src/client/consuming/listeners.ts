@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { inFreshScopes } from '../async-context.ts';
-import { isPromiseLike } from '../promise-like.ts';
+import { inFreshScopes } from '../callbacks/async-context.ts';
+import { isPromiseLike } from '../callbacks/promise-like.ts';
 
 const NAMES = ['onError', 'onExpired', 'onSlowHandler'] as const;
 
@@ -22,7 +22,7 @@ export class Listeners {
   readonly #running = new Set<Call>();
   #idle: PromiseWithResolvers<void> | null = null;
 
-  /** @returns the options, whose listeners are tracked, and bound to the context of the caller (../async-context.ts) */
+  /** @returns the options, whose listeners are tracked, and bound to the context of the caller (../callbacks/async-context.ts) */
   track<Options extends WithListeners>(options: Options): Options {
     const tracked = NAMES.flatMap((name) => (options[name] ? [[name, this.#tracked(options[name])]] : []));
     return { ...options, ...Object.fromEntries(tracked) };

@@ -3,8 +3,8 @@ import { crc32 } from '../../base/crc.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { MAX_NAMED_TAGS, MAX_SHOWN_FILTER_CHARACTERS } from '../../protocol/operations/diagnosis.ts';
 import { SqlFilter } from '../../protocol/sql-filter/sql-filter.ts';
-import { inFreshScopes } from '../async-context.ts';
-import type { ReceivedBatch, ReceivedMessage } from '../message.ts';
+import { inFreshScopes } from '../callbacks/async-context.ts';
+import type { ReceivedBatch, ReceivedMessage } from '../messages/message.ts';
 import { parseTagFilter, type TagFilter } from '../producing/selector.ts';
 import type { FilterFunction } from '../types.ts';
 

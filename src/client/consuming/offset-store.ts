@@ -1,4 +1,4 @@
-import type { MessageQueue } from '../message-queue.ts';
+import type { MessageQueue } from '../messages/message-queue.ts';
 
 /** The member of a broadcasting group that the offsets belong to. Its name must stay the same over restarts. */
 export interface OffsetOwner {

@@ -1,7 +1,7 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import { checkTopicName } from '../../protocol/names.ts';
+import type { TypedTopics } from '../messages/recipient.ts';
 import type { CommonConsumerOptions } from '../options.ts';
-import type { TypedTopics } from '../recipient.ts';
 import { nameOf, type TypedTopic } from '../typed/typed-topic.ts';
 import { failingOpen, type MessageFilter, messageFilter } from './message-filter.ts';
 

@@ -1,8 +1,8 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import { unlessAborted } from '../attempts/abandonment.ts';
+import { thrownText } from '../callbacks/thrown.ts';
 import { textOrNone, withMethods } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
-import { thrownText } from '../thrown.ts';
 import { TABLE_WORDS } from './table-name.ts';
 
 /** The required methods of a PostgreSQL client. A `PoolClient` of pg has them. */

@@ -1,5 +1,5 @@
 import { LedgerError } from '../../protocol/errors.ts';
-import { thrownText } from '../thrown.ts';
+import { thrownText } from '../callbacks/thrown.ts';
 
 /** Names that other libraries have for the option `table`. */
 export const TABLE_WORDS: Readonly<Record<string, string>> = { tableName: 'table', schema: "table: 'schema.name'" };

@@ -1,5 +1,5 @@
-import { NonRetryableError } from '../non-retryable-error.ts';
-import { thrownText } from '../thrown.ts';
+import { NonRetryableError } from '../attempts/non-retryable-error.ts';
+import { thrownText } from '../callbacks/thrown.ts';
 
 /** A retry would be skipped as a duplicate, although a part of the work is missing. */
 export function failedAfterCommit(cause: unknown): NonRetryableError {

@@ -1,7 +1,7 @@
 import { LedgerError } from '../../protocol/errors.ts';
+import { NonRetryableError } from '../attempts/non-retryable-error.ts';
 import { awaited, failureIn } from '../attempts/returned-values.ts';
-import type { ReceivedMessage } from '../message.ts';
-import { NonRetryableError } from '../non-retryable-error.ts';
+import type { ReceivedMessage } from '../messages/message.ts';
 import type { PoppedMessage } from '../pop/popped-message.ts';
 import type { ConsumeContext } from '../types.ts';
 

@@ -1,3 +1,4 @@
+import { NonRetryableError } from '../attempts/non-retryable-error.ts';
 import { postgresText } from '../databases/literals.ts';
 import {
   FLAG_TRANSACTION,
@@ -10,7 +11,6 @@ import {
   rolledBackText,
 } from '../databases/postgres.ts';
 import { mentionsTable, quotedTableName } from '../databases/table-name.ts';
-import { NonRetryableError } from '../non-retryable-error.ts';
 import { amount } from '../options/field.ts';
 import { failedAfterCommit } from './failed-after-commit.ts';
 import { MARKS_TABLE, type StatementMarkStore, type TransactionalMarkStore } from './marks.ts';

@@ -1,6 +1,6 @@
 /** What the wrappers do for a job with `keepResult: true`, whose caller must get the result of the one real run. */
 import { isNothing } from '../attempts/returned-values.ts';
-import type { ReceivedMessage } from '../message.ts';
+import type { ReceivedMessage } from '../messages/message.ts';
 import type { PoppedMessage } from '../pop/popped-message.ts';
 import { isJob } from './marks.ts';
 

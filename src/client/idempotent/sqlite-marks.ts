@@ -1,7 +1,7 @@
+import { NonRetryableError } from '../attempts/non-retryable-error.ts';
 import { sqliteText } from '../databases/literals.ts';
 import { NOW_S, type SqliteDatabase, type SqliteOptions, SqliteTransactions } from '../databases/sqlite.ts';
 import { mentionsTable, quotedTableName } from '../databases/table-name.ts';
-import { NonRetryableError } from '../non-retryable-error.ts';
 import { amount } from '../options/field.ts';
 import { failedAfterCommit } from './failed-after-commit.ts';
 import { MARKS_TABLE, type StatementMarkStore, type TransactionalMarkStore } from './marks.ts';

@@ -1,6 +1,6 @@
 import { asLedgerError, LedgerError } from '../../protocol/errors.ts';
 import type { Admin } from '../admin/admin.ts';
-import type { ReceivedMessage } from '../message.ts';
+import type { ReceivedMessage } from '../messages/message.ts';
 import type { JobState } from '../results/job-state.ts';
 import { isTypedTopic, nameOf, type TypedTopic } from '../typed/typed-topic.ts';
 

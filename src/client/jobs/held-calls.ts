@@ -1,6 +1,6 @@
 import { AsyncResource } from 'node:async_hooks';
 import type { Clock } from '../../io/clock.ts';
-import { DeadlineTimer } from '../deadline-timer.ts';
+import { DeadlineTimer } from '../waiting/deadline-timer.ts';
 
 interface Held {
   /** Monotonic ms. */

@@ -1,7 +1,7 @@
 import { LedgerError } from '../../protocol/errors.ts';
+import { isPromiseLike } from '../callbacks/promise-like.ts';
 import { refused, text } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
-import { isPromiseLike } from '../promise-like.ts';
 
 /** Names a job: the `msgId` from send(), or a deduplication key, which names its newest job. */
 export type JobId = string | { readonly dedupKey: string };

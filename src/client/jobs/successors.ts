@@ -2,7 +2,7 @@
  * A replaced job gets no further attempt. But a handler that adds its successor under its own key and then fails must be
  * retried, or its work would be lost silently. Brokers cannot tell these cases apart, so the client does.
  */
-import { subjectsOfCallbacks } from '../callbacks.ts';
+import { subjectsOfCallbacks } from '../callbacks/callbacks.ts';
 import type { ClientCore } from '../client-core.ts';
 import { PoppedMessage } from '../pop/popped-message.ts';
 import type { AddOptions } from './job-options.ts';

@@ -2,7 +2,7 @@
  * Fields with functions that the client calls in the background. Reading the field binds them to the context of the
  * program that makes the client, consumer or producer.
  */
-import { inFreshScopes } from '../async-context.ts';
+import { inFreshScopes } from '../callbacks/async-context.ts';
 import { callable, type Field } from './field.ts';
 
 type AnyFunction = (...given: never[]) => unknown;

@@ -2,7 +2,7 @@ import { ALLOCATE_STRATEGIES } from '../../protocol/allocate-strategies.ts';
 import { MAX_RETRY_DELAY_MS } from '../../protocol/operations/retries.ts';
 import { MIN_SUSPEND_MS } from '../consuming/failed-messages.ts';
 import type { OffsetStore } from '../consuming/offset-store.ts';
-import type { MessageQueue } from '../message-queue.ts';
+import type { MessageQueue } from '../messages/message-queue.ts';
 import type { CommonConsumerOptions, ConsumerOptions } from '../options.ts';
 import { TOPIC } from '../typed/typed-topic.ts';
 import type { AllocateMessageQueueStrategy, Subscription } from '../types.ts';

@@ -1,5 +1,5 @@
-import { backoffMs } from '../backoff.ts';
-import type { ClientIo } from '../link.ts';
+import type { ClientIo } from '../connections/link.ts';
+import { backoffMs } from '../waiting/backoff.ts';
 
 /**
  * An empty pop was parked by the broker if it took at least half of its wait time. This range limits that half, since a

@@ -1,6 +1,6 @@
 import type { ClientCore } from '../client-core.ts';
-import { DeadlineTimer } from '../deadline-timer.ts';
-import type { Link } from '../link.ts';
+import type { Link } from '../connections/link.ts';
+import { DeadlineTimer } from '../waiting/deadline-timer.ts';
 
 /** Workers have no session. This is the default of a stream's consumer. */
 const SILENCE_MS = 10_000;

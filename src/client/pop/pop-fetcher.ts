@@ -1,6 +1,6 @@
-import { backoffMs } from '../backoff.ts';
 import type { ClientCore } from '../client-core.ts';
-import { silenceError } from '../silence-error.ts';
+import { silenceError } from '../connections/silence-error.ts';
+import { backoffMs } from '../waiting/backoff.ts';
 import { AHEAD_MS } from './fetch-ahead.ts';
 import { IdlePause } from './idle-pause.ts';
 import { LeaderWatch } from './leader-watch.ts';

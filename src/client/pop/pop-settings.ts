@@ -3,11 +3,11 @@ import { checkUserGroupName } from '../../protocol/names.ts';
 import { MAX_INVISIBLE_MS, MAX_POP_MESSAGES } from '../../protocol/operations/pops.ts';
 import { RETRY_BACKOFF_DEFAULTS, retryBackoffOf } from '../attempts/retry-backoff.ts';
 import { awaiting, awaitingBatches } from '../attempts/returned-values.ts';
-import type { BackoffOptions } from '../backoff.ts';
 import { Listeners } from '../consuming/listeners.ts';
 import type { MessageFilter } from '../consuming/message-filter.ts';
 import { filtersByTopic, typedTopicsOf } from '../consuming/subscriptions.ts';
-import type { ReceivedMessage } from '../message.ts';
+import type { ReceivedMessage } from '../messages/message.ts';
+import type { TypedTopics } from '../messages/recipient.ts';
 import {
   COMMON_CONSUMER_FIELDS,
   COMMON_CONSUMER_NAMES,
@@ -18,9 +18,9 @@ import { type Field, flag, milliseconds, recordOf, refused, whole } from '../opt
 import { HANDLER } from '../options/handler-field.ts';
 import { Shape } from '../options/shape.ts';
 import { COMMON_CONSUMER_DEFAULTS, type CommonConsumerOptions, withDefaults } from '../options.ts';
-import type { TypedTopics } from '../recipient.ts';
 import type { DataOf, ReplyBodyOf, TypedTopic } from '../typed/typed-topic.ts';
 import type { ErrorListener, Handler, HandlerResult, JobContext, SlowHandler } from '../types.ts';
+import type { BackoffOptions } from '../waiting/backoff.ts';
 import { DEFAULT_ATTEMPTS } from './attempt-limits.ts';
 import type { PoppedMessage } from './popped-message.ts';
 import { type AttemptSettings, POP_ATTEMPTS, TAG_HANDLER, type TagOptions } from './tag-options.ts';

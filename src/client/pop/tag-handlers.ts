@@ -1,6 +1,6 @@
 import { LedgerError } from '../../protocol/errors.ts';
+import type { LogTimes } from '../connections/log-times.ts';
 import type { ErrorReporter } from '../consuming/error-reports.ts';
-import type { LogTimes } from '../log-times.ts';
 import { shown } from '../options/field.ts';
 import type { ErrorListener } from '../types.ts';
 import type { JobHandler } from './pop-settings.ts';

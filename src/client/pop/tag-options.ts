@@ -1,11 +1,11 @@
 import { MAX_POP_ATTEMPTS } from '../../protocol/operations/pops.ts';
-import type { BackoffOptions } from '../backoff.ts';
-import type { ReceivedMessage } from '../message.ts';
+import type { ReceivedMessage } from '../messages/message.ts';
 import { COMMON_CONSUMER_FIELDS, COMMON_CONSUMER_NAMES } from '../options/consumer-fields.ts';
 import { type Field, whole } from '../options/field.ts';
 import { HANDLER } from '../options/handler-field.ts';
 import { Shape } from '../options/shape.ts';
 import type { CommonConsumerOptions } from '../options.ts';
+import type { BackoffOptions } from '../waiting/backoff.ts';
 import { attemptLimitOf } from './attempt-limits.ts';
 import type { PoppedMessage } from './popped-message.ts';
 

@@ -1,7 +1,7 @@
 import { type CallSignals, HandlerContext } from '../attempts/call-signals.ts';
 import { Verdict } from '../attempts/verdict.ts';
 import { NO_FURTHER_ATTEMPT } from '../consuming/failed-messages.ts';
-import type { MessageQueue } from '../message-queue.ts';
+import type { MessageQueue } from '../messages/message-queue.ts';
 import type { JobContext } from '../types.ts';
 
 /** Enumerable like the other fields, because wrappers of handlers may spread the context. */

@@ -1,4 +1,4 @@
-import type { BufferPool } from '../buffer-pool.ts';
+import type { BufferPool } from './buffer-pool.ts';
 
 const SLAB_BYTES = 64 * 1024;
 /** A larger body gets a slab of its own, so at most a quarter of a shared one stays unused. */

@@ -1,4 +1,4 @@
-import type { FlowWindow } from '../flow-window.ts';
+import type { FlowWindow } from '../connections/flow-window.ts';
 import type { OutBatch } from './out-batch.ts';
 import type { ProducerSettings } from './producer-settings.ts';
 

@@ -1,9 +1,9 @@
-import { BufferPool } from '../buffer-pool.ts';
-import type { ClientIo } from '../link.ts';
+import type { ClientIo } from '../connections/link.ts';
+import type { Router } from '../connections/router.ts';
 import type { ProducerOptions } from '../options.ts';
-import type { Router } from '../router.ts';
-import type { Tracing } from '../tracing.ts';
+import type { Tracing } from '../tracing/tracing.ts';
 import type { MessageQueueSelector } from '../types.ts';
+import { BufferPool } from './buffer-pool.ts';
 import { CallOrder, type ClientBulks } from './bulks/call-order.ts';
 import { ProducerCore } from './producer-core.ts';
 import { type ProducerSettings, producerSettings } from './producer-settings.ts';

@@ -1,8 +1,8 @@
 import { ReplicationMode } from '../../protocol/operations/send.ts';
-import type { BackoffOptions } from '../backoff.ts';
 import { PRODUCER_OPTIONS } from '../options/producer-fields.ts';
 import { PRODUCER_DEFAULTS, type ProducerOptions, withDefaults } from '../options.ts';
 import type { CompressType, MessageQueueSelector } from '../types.ts';
+import type { BackoffOptions } from '../waiting/backoff.ts';
 import { selectorOf } from './selector.ts';
 
 /** ProducerOptions with every default filled in. */

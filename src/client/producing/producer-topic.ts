@@ -1,7 +1,7 @@
 import { LedgerError } from '../../protocol/errors.ts';
-import type { ClientIo } from '../link.ts';
-import type { MessageQueue } from '../message-queue.ts';
-import type { KnownTopic, Router } from '../router.ts';
+import type { ClientIo } from '../connections/link.ts';
+import type { KnownTopic, Router } from '../connections/router.ts';
+import type { MessageQueue } from '../messages/message-queue.ts';
 import { QueueRotation } from './queue-rotation.ts';
 import { BufferShare } from './send-buffer.ts';
 import type { SendQueue } from './send-queue.ts';

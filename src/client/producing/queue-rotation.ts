@@ -1,7 +1,7 @@
 import type { Random } from '../../io/random.ts';
 import { Perm } from '../../protocol/perm.ts';
-import type { MessageQueue } from '../message-queue.ts';
-import type { KnownTopic } from '../router.ts';
+import type { KnownTopic } from '../connections/router.ts';
+import type { MessageQueue } from '../messages/message-queue.ts';
 import type { SendQueue } from './send-queue.ts';
 
 /**

@@ -3,8 +3,8 @@ import { openPlaces } from '../../protocol/open-places.ts';
 import type { TopicRoute } from '../../protocol/operations/routes.ts';
 import { Property, type PropertyList } from '../../protocol/properties.ts';
 import { tagHash } from '../../protocol/tag-hash.ts';
-import { inFreshScopes } from '../async-context.ts';
-import type { MessageQueue } from '../message-queue.ts';
+import { inFreshScopes } from '../callbacks/async-context.ts';
+import type { MessageQueue } from '../messages/message-queue.ts';
 import { refused } from '../options/field.ts';
 import type { Message, MessageQueueSelector } from '../types.ts';
 

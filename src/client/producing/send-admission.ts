@@ -1,6 +1,6 @@
 import type { Clock } from '../../io/clock.ts';
 import { asLedgerError, LedgerError } from '../../protocol/errors.ts';
-import type { MessageQueue } from '../message-queue.ts';
+import type { MessageQueue } from '../messages/message-queue.ts';
 import type { Message } from '../types.ts';
 import type { GroupSender } from './group-sender.ts';
 import { withBody } from './message-copies.ts';

@@ -2,7 +2,7 @@ import { isWithinShare } from '../../base/fair-share.ts';
 import { firstWhere } from '../../base/sorted.ts';
 import type { Clock } from '../../io/clock.ts';
 import { LedgerError } from '../../protocol/errors.ts';
-import { DeadlineTimer } from '../deadline-timer.ts';
+import { DeadlineTimer } from '../waiting/deadline-timer.ts';
 
 export interface SendBufferBounds {
   readonly maxBufferedBytes: number;

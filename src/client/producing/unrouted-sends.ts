@@ -1,6 +1,6 @@
 import type { Clock } from '../../io/clock.ts';
 import { asLedgerError, type LedgerError } from '../../protocol/errors.ts';
-import type { Router } from '../router.ts';
+import type { Router } from '../connections/router.ts';
 
 /** Minimum duration of one search for a route. A send may wait this much longer than its deadline. */
 const LEAST_SEARCH_MS = 1_000;

@@ -2,8 +2,8 @@ import { LedgerError } from '../../protocol/errors.ts';
 import { Property } from '../../protocol/properties.ts';
 import { type ClientCore, isRetried } from '../client-core.ts';
 import { PullConsumer } from '../consuming/pull-consumer.ts';
-import type { ReceivedMessage } from '../message.ts';
-import type { MessageQueue } from '../message-queue.ts';
+import type { ReceivedMessage } from '../messages/message.ts';
+import type { MessageQueue } from '../messages/message-queue.ts';
 import { formatReplyAddress } from './reply-address.ts';
 
 /** How long a pull waits for replies. An inbox ends when no request has used it for this time. */

@@ -2,8 +2,7 @@ import { asLedgerError, LedgerError } from '../../protocol/errors.ts';
 import { checkSendTopicName } from '../../protocol/names.ts';
 import { Property, type PropertyList } from '../../protocol/properties.ts';
 import type { ClientCore } from '../client-core.ts';
-import { DeadlineTimer } from '../deadline-timer.ts';
-import type { ReceivedMessage } from '../message.ts';
+import type { ReceivedMessage } from '../messages/message.ts';
 import { milliseconds, withMethods } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import { refuseDedupKey } from '../producing/dedup.ts';
@@ -12,6 +11,7 @@ import { copyOf } from '../producing/message-copies.ts';
 import { parseBody } from '../typed/json-body.ts';
 import { isTypedTopic } from '../typed/typed-topic.ts';
 import type { AnyMessage, Message } from '../types.ts';
+import { DeadlineTimer } from '../waiting/deadline-timer.ts';
 import { replyTopicOf } from './reply-address.ts';
 import { ReplyInbox } from './reply-inbox.ts';
 

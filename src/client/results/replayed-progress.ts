@@ -5,7 +5,7 @@
 import { Op } from '../../protocol/operations.ts';
 import { Property, type PropertyList } from '../../protocol/properties.ts';
 import type { ClientCore } from '../client-core.ts';
-import type { ReceivedMessage } from '../message.ts';
+import type { ReceivedMessage } from '../messages/message.ts';
 
 /** @returns the JSON that the job has brought for this group */
 export function broughtProgress(message: ReceivedMessage, group: string | undefined): string | undefined {

@@ -1,5 +1,5 @@
 import { Op, type RequestBody, type ResponseBody } from '../../protocol/operations.ts';
-import type { Link } from '../link.ts';
+import type { Link } from '../connections/link.ts';
 
 type Standing = ResponseBody<'siteStanding'>;
 

@@ -11,10 +11,10 @@
  */
 import type { Clock } from '../../io/clock.ts';
 import type { BrokerRoute, RouteResponse } from '../../protocol/operations/routes.ts';
-import type { Connections } from '../connections.ts';
-import { DeadlineTimer } from '../deadline-timer.ts';
-import type { Link } from '../link.ts';
-import { Sleeps } from '../sleeps.ts';
+import type { Connections } from '../connections/connections.ts';
+import type { Link } from '../connections/link.ts';
+import { DeadlineTimer } from '../waiting/deadline-timer.ts';
+import { Sleeps } from '../waiting/sleeps.ts';
 import { compareSites } from './comparison.ts';
 
 /** Enough for TLS and a login on another continent. */

@@ -1,4 +1,4 @@
-import type { MessageQueue } from '../../client/message-queue.ts';
+import type { MessageQueue } from '../../client/messages/message-queue.ts';
 import type { GroupDescription } from '../../protocol/operations/groups.ts';
 import type { Cause } from './findings.ts';
 

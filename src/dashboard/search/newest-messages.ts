@@ -1,8 +1,8 @@
 import { counted } from '../../base/counted.ts';
 import type { FailedGroup } from '../../client/admin/every-group.ts';
 import type { GroupPort } from '../../client/admin/group-port.ts';
-import type { ReceivedMessage } from '../../client/message.ts';
-import type { MessageQueue } from '../../client/message-queue.ts';
+import type { ReceivedMessage } from '../../client/messages/message.ts';
+import type { MessageQueue } from '../../client/messages/message-queue.ts';
 import type { Cluster } from '../cluster.ts';
 import type { TopicState } from '../readings/lists.ts';
 import { badRequest } from '../refusal.ts';

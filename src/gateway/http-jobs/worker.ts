@@ -1,8 +1,8 @@
 /** The thread that serves jobs over HTTP, as a client of the cluster. */
 import { workerData } from 'node:worker_threads';
 import { VERSION } from '../../base/version.ts';
+import type { Origin } from '../../client/connections/login.ts';
 import { LedgerClient } from '../../client/ledger-client.ts';
-import type { Origin } from '../../client/login.ts';
 import { originProof } from '../../protocol/access/origin-proof.ts';
 import { ownBrokers } from '../requests/own-brokers.ts';
 import { ThreadSide } from '../requests/thread-side.ts';

@@ -1,6 +1,6 @@
 /** The fields of a message that both protocols of RocketMQ have in the same form. */
 
-import type { ReceivedMessage } from '../../client/message.ts';
+import type { ReceivedMessage } from '../../client/messages/message.ts';
 import type { Message } from '../../client/types.ts';
 import { Property, type PropertyList } from '../../protocol/properties.ts';
 import { dedupOf } from './dedup-fields.ts';

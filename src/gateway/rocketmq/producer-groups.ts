@@ -1,4 +1,4 @@
-import { ReceivedBatch, type ReceivedMessage } from '../../client/message.ts';
+import { ReceivedBatch, type ReceivedMessage } from '../../client/messages/message.ts';
 import { ProducerHeartbeats } from '../../client/transactions/producer-heartbeats.ts';
 import type { Clock, Timer } from '../../io/clock.ts';
 import type { TransactionCheckPush } from '../../protocol/operations/transactions.ts';

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
-import { LogTimes } from '../../../src/client/log-times.ts';
+import { LogTimes } from '../../../src/client/connections/log-times.ts';
 import {
   LedgerClient,
   type Message,

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { Link } from '../../../src/client/link.ts';
+import { Link } from '../../../src/client/connections/link.ts';
 import type { DeadLetter, LedgerClient, MessageQueue, ReceivedMessage } from '../../../src/index.ts';
 import { nodeIo } from '../../../src/io/node/io.ts';
 import { Op } from '../../../src/protocol/operations.ts';

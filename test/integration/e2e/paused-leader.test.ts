@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { Link } from '../../../src/client/link.ts';
+import { Link } from '../../../src/client/connections/link.ts';
 import { nodeIo } from '../../../src/io/node/io.ts';
 import { ERRORS, LedgerError } from '../../../src/protocol/errors.ts';
 import { ReplicationMode } from '../../../src/protocol/operations/send.ts';

@@ -1,5 +1,5 @@
 /** Every kind of consumer behind one interface, so that one handler can run on all of them. */
-import { thrownText } from '../../../src/client/thrown.ts';
+import { thrownText } from '../../../src/client/callbacks/thrown.ts';
 import { nameOf } from '../../../src/client/typed/typed-topic.ts';
 import {
   type ConsumeContext,

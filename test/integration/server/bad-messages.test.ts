@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { Link } from '../../../src/client/link.ts';
+import { Link } from '../../../src/client/connections/link.ts';
 import { LedgerClient } from '../../../src/index.ts';
 import { nodeIo } from '../../../src/io/node/io.ts';
 import { ERRORS, errorCodeOf, LedgerError } from '../../../src/protocol/errors.ts';

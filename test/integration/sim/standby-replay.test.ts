@@ -1,8 +1,8 @@
 import { DatabaseSync } from 'node:sqlite';
 import { expect, test } from 'vitest';
 import { TailReplay, type TailReplayOptions } from '../../../src/cli/standby/tail-replay.ts';
+import { NonRetryableError } from '../../../src/client/attempts/non-retryable-error.ts';
 import type { LedgerClient } from '../../../src/client/ledger-client.ts';
-import { NonRetryableError } from '../../../src/client/non-retryable-error.ts';
 import { openCore } from '../../../src/client/open-core.ts';
 import type { PrepareMessage } from '../../../src/client/transactions/database-producer.ts';
 import { SqliteOutcomes } from '../../../src/client/transactions/sqlite-outcomes.ts';

@@ -1,4 +1,4 @@
-import { LogTimes } from '../../../src/client/log-times.ts';
+import { LogTimes } from '../../../src/client/connections/log-times.ts';
 import { type Canary, patch } from './canary.ts';
 
 function clientTimeOffBy(errorMs: number): () => void {

@@ -3,9 +3,9 @@
  * messages with the tag `kept` reach that state, and the others of their batch end at once.
  */
 
+import { NonRetryableError } from '../../../src/client/attempts/non-retryable-error.ts';
 import type { LedgerClient } from '../../../src/client/ledger-client.ts';
-import type { ReceivedMessage } from '../../../src/client/message.ts';
-import { NonRetryableError } from '../../../src/client/non-retryable-error.ts';
+import type { ReceivedMessage } from '../../../src/client/messages/message.ts';
 import type { Io } from '../../../src/io/io.ts';
 import { BLOCK_BYTES } from '../../../src/log/layout.ts';
 import { Violation } from '../checkers/violation.ts';

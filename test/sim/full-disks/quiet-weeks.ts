@@ -8,9 +8,9 @@
  * a standby, which is promoted at some time. The machines sleep between the times at which a segment can end.
  */
 
+import { NonRetryableError } from '../../../src/client/attempts/non-retryable-error.ts';
 import type { LedgerClient } from '../../../src/client/ledger-client.ts';
-import type { ReceivedMessage } from '../../../src/client/message.ts';
-import { NonRetryableError } from '../../../src/client/non-retryable-error.ts';
+import type { ReceivedMessage } from '../../../src/client/messages/message.ts';
 import type { PoppedMessage } from '../../../src/client/pop/popped-message.ts';
 import type { Io } from '../../../src/io/io.ts';
 import { MAX_REASON } from '../../../src/protocol/operations/retries.ts';

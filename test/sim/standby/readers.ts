@@ -1,6 +1,6 @@
 import type { OffsetStore } from '../../../src/client/consuming/offset-store.ts';
 import { LedgerClient } from '../../../src/client/ledger-client.ts';
-import type { ReceivedMessage } from '../../../src/client/message.ts';
+import type { ReceivedMessage } from '../../../src/client/messages/message.ts';
 import type { Io } from '../../../src/io/io.ts';
 import { insist, sleep } from '../workloads/workload.ts';
 import type { SiteName, TwoSites } from './two-sites.ts';

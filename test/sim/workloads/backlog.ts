@@ -1,4 +1,4 @@
-import type { ReceivedMessage } from '../../../src/client/message.ts';
+import type { ReceivedMessage } from '../../../src/client/messages/message.ts';
 import type { SendResult } from '../../../src/client/types.ts';
 import type { Io } from '../../../src/io/io.ts';
 import { QUEUES, type Stage } from '../actors.ts';

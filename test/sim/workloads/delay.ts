@@ -1,7 +1,7 @@
 import type { PullConsumer } from '../../../src/client/consuming/pull-consumer.ts';
 import type { LedgerClient } from '../../../src/client/ledger-client.ts';
-import type { ReceivedMessage } from '../../../src/client/message.ts';
-import type { MessageQueue } from '../../../src/client/message-queue.ts';
+import type { ReceivedMessage } from '../../../src/client/messages/message.ts';
+import type { MessageQueue } from '../../../src/client/messages/message-queue.ts';
 import type { Producer } from '../../../src/client/producing/producer.ts';
 import type { Io } from '../../../src/io/io.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';

@@ -1,6 +1,6 @@
 import type { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
+import { NonRetryableError } from '../../../src/client/attempts/non-retryable-error.ts';
 import type { JobQueue } from '../../../src/client/jobs/job-queue.ts';
-import { NonRetryableError } from '../../../src/client/non-retryable-error.ts';
 import type { PoppedMessage } from '../../../src/client/pop/popped-message.ts';
 import type { AddedJob, JobOutcome } from '../../../src/client/results/types.ts';
 import type { Io } from '../../../src/io/io.ts';

@@ -1,4 +1,4 @@
-import { NonRetryableError } from '../../../src/client/non-retryable-error.ts';
+import { NonRetryableError } from '../../../src/client/attempts/non-retryable-error.ts';
 import type { Io } from '../../../src/io/io.ts';
 import { Property } from '../../../src/protocol/properties.ts';
 import type { Stage } from '../actors.ts';

@@ -1,6 +1,6 @@
 import type { JobQuery, ListedJob } from '../../../src/client/admin/job-list-types.ts';
+import { NonRetryableError } from '../../../src/client/attempts/non-retryable-error.ts';
 import type { JobQueue } from '../../../src/client/jobs/job-queue.ts';
-import { NonRetryableError } from '../../../src/client/non-retryable-error.ts';
 import type { Io } from '../../../src/io/io.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import { REASON_NOT_RETAINED } from '../../../src/protocol/operations/jobs.ts';

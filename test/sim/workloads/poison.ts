@@ -1,5 +1,5 @@
 import type { DeadLetter } from '../../../src/client/admin/dead-letter.ts';
-import type { ReceivedMessage } from '../../../src/client/message.ts';
+import type { ReceivedMessage } from '../../../src/client/messages/message.ts';
 import type { Message, SendResult } from '../../../src/client/types.ts';
 import type { Io } from '../../../src/io/io.ts';
 import type { Stage } from '../actors.ts';

@@ -1,7 +1,7 @@
 import type { DeadLetter, DeadLetterPlace } from '../../../src/client/admin/dead-letter.ts';
 import type { DeadLetterChanges, ReplayedLetter } from '../../../src/client/admin/dead-letter-replay.ts';
 import type { DeadLetters } from '../../../src/client/admin/dead-letters.ts';
-import type { ReceivedMessage } from '../../../src/client/message.ts';
+import type { ReceivedMessage } from '../../../src/client/messages/message.ts';
 import type { Io } from '../../../src/io/io.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import { dlqTopicOf } from '../../../src/protocol/names.ts';

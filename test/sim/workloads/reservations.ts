@@ -1,5 +1,5 @@
+import { NonRetryableError } from '../../../src/client/attempts/non-retryable-error.ts';
 import type { LedgerClient } from '../../../src/client/ledger-client.ts';
-import { NonRetryableError } from '../../../src/client/non-retryable-error.ts';
 import type { PoppedMessage } from '../../../src/client/pop/popped-message.ts';
 import type { ConsumeContext, SendResult } from '../../../src/client/types.ts';
 import type { Io } from '../../../src/io/io.ts';

@@ -1,4 +1,4 @@
-import type { ReceivedMessage } from '../../../src/client/message.ts';
+import type { ReceivedMessage } from '../../../src/client/messages/message.ts';
 import type { TransactionOutcome, TransactionProducer } from '../../../src/client/transactions/transaction-producer.ts';
 import type { Io } from '../../../src/io/io.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';

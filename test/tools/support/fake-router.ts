@@ -1,9 +1,9 @@
-import type { Link } from '../../../src/client/link.ts';
+import type { Link } from '../../../src/client/connections/link.ts';
+import type { KnownTopic, Router } from '../../../src/client/connections/router.ts';
 import type { ProducerOptions } from '../../../src/client/options.ts';
 import { Producer } from '../../../src/client/producing/producer.ts';
 import { ProducerPool } from '../../../src/client/producing/producer-pool.ts';
 import { configuredQueues } from '../../../src/client/producing/selector.ts';
-import type { KnownTopic, Router } from '../../../src/client/router.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import type { ManualClock } from './manual-clock.ts';
 import { SeededRandom } from './scripted-broker.ts';

@@ -1,5 +1,5 @@
+import { Warnings } from '../../../src/client/callbacks/warnings.ts';
 import { ClientCore } from '../../../src/client/client-core.ts';
-import { Warnings } from '../../../src/client/warnings.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import type { ReleasedJob } from '../../../src/protocol/operations/pops.ts';
 import { Op } from '../../../src/protocol/operations.ts';

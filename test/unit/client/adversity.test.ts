@@ -6,7 +6,7 @@ import { HandlerRunner } from '../../../src/client/consuming/delivery/handler-ru
 import { LoopStep } from '../../../src/client/consuming/delivery/loops.ts';
 import { ProcessQueue } from '../../../src/client/consuming/process-queue.ts';
 import type { LedgerClient } from '../../../src/client/ledger-client.ts';
-import { ReceivedBatch } from '../../../src/client/message.ts';
+import { ReceivedBatch } from '../../../src/client/messages/message.ts';
 import type { ConsumerOptions } from '../../../src/client/options.ts';
 import type { Producer } from '../../../src/client/producing/producer.ts';
 import { TransactionChecker } from '../../../src/client/transactions/transaction-checker.ts';

@@ -10,7 +10,7 @@ const secondCopyOf = (path: string) => import(`${new URL(`../../../src/${path}`,
 
 const FAILED = [{ status: 'rejected', reason: new Error('no') }];
 const ERRORS = [
-  ['NonRetryableError', 'client/non-retryable-error.ts', ['declined']],
+  ['NonRetryableError', 'client/attempts/non-retryable-error.ts', ['declined']],
   ['LedgerError', 'protocol/errors.ts', ['CLOSED']],
   ['JobFailedError', 'client/results/job-failed-error.ts', ['mails', { msgId: '', state: 'skipped', reason: '' }]],
   ['PartlySentError', 'client/producing/bulks/partial-errors.ts', [FAILED]],
@@ -38,7 +38,7 @@ test.each(ERRORS)('a %s of a second copy of the package is recognised, and nothi
 });
 
 test('a NonRetryableError that a thread has thrown makes a dead letter', async () => {
-  const path = new URL('../../../src/client/non-retryable-error.ts', import.meta.url).href;
+  const path = new URL('../../../src/client/attempts/non-retryable-error.ts', import.meta.url).href;
   const program = `import('${path}').then(({ NonRetryableError }) => { throw new NonRetryableError('declined'); })`;
   const handler = () => once(new Worker(program, { eval: true }), 'message');
   expect(await testJob(handler, { body: 'x' })).toMatchObject({ state: 'deadLetter' });

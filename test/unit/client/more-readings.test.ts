@@ -7,7 +7,7 @@ import { reasonOf } from '../../../src/client/consuming/send-back.ts';
 import { idempotent } from '../../../src/client/idempotent/idempotent.ts';
 import { MemoryMarks } from '../../../src/client/idempotent/memory-marks.ts';
 import type { LedgerClient } from '../../../src/client/ledger-client.ts';
-import { ReceivedBatch, type ReceivedMessage } from '../../../src/client/message.ts';
+import { ReceivedBatch, type ReceivedMessage } from '../../../src/client/messages/message.ts';
 import { defineTopic } from '../../../src/client/typed/typed-topic.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import { checkRequest } from '../../../src/protocol/frame.ts';

@@ -1,10 +1,10 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { backoffMs } from '../../../src/client/backoff.ts';
 import { LatencyTracker } from '../../../src/client/producing/latency-tracker.ts';
 import { OutBatch, PendingMessage } from '../../../src/client/producing/out-batch.ts';
 import { configuredQueues, parseTagFilter, selectByOrderingKeyHash } from '../../../src/client/producing/selector.ts';
 import { SendQueue } from '../../../src/client/producing/send-queue.ts';
+import { backoffMs } from '../../../src/client/waiting/backoff.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import { ManualClock } from '../../tools/support/manual-clock.ts';
 import { SeededRandom } from '../../tools/support/scripted-broker.ts';

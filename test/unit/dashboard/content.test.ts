@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { ReceivedMessage } from '../../../src/client/message.ts';
+import type { ReceivedMessage } from '../../../src/client/messages/message.ts';
 import { bodyStartOf } from '../../../src/dashboard/search/content.ts';
 
 test.each([

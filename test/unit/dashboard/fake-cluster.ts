@@ -3,7 +3,7 @@ import type { DeadLetters } from '../../../src/client/admin/dead-letters.ts';
 import type { Interceptor } from '../../../src/client/admin/group-port.ts';
 import type { ReplicaView } from '../../../src/client/admin/replicas.ts';
 import { assertApplied, TopicAdmin } from '../../../src/client/admin/topics/topic-admin.ts';
-import type { ReceivedMessage } from '../../../src/client/message.ts';
+import type { ReceivedMessage } from '../../../src/client/messages/message.ts';
 import type { Cluster } from '../../../src/dashboard/cluster.ts';
 import { Query } from '../../../src/dashboard/rows.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import type { ReceivedMessage } from '../../../src/client/message.ts';
-import type { MessageQueue } from '../../../src/client/message-queue.ts';
+import type { ReceivedMessage } from '../../../src/client/messages/message.ts';
+import type { MessageQueue } from '../../../src/client/messages/message-queue.ts';
 import type { Cluster } from '../../../src/dashboard/cluster.ts';
 import type { TopicState } from '../../../src/dashboard/readings/lists.ts';
 import { type NewestMessages, newestMessages } from '../../../src/dashboard/search/newest-messages.ts';

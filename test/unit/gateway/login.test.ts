@@ -3,7 +3,7 @@ import type { AccessMode } from '../../../src/broker/admin/access/access.ts';
 import { Accounts, type UserTable } from '../../../src/broker/admin/access/accounts.ts';
 import { EXTERNAL, Logins } from '../../../src/broker/admin/access/logins.ts';
 import type { BrokerHello, Session } from '../../../src/broker/requests/session.ts';
-import { Login } from '../../../src/client/login.ts';
+import { Login } from '../../../src/client/connections/login.ts';
 import type { GatewayLimits } from '../../../src/gateway/limits.ts';
 import { NativeGateway } from '../../../src/gateway/native.ts';
 import type { TlsPeer } from '../../../src/io/net.ts';

@@ -1,4 +1,4 @@
-import type { MessageQueue } from '../../../client/message-queue.ts';
+import type { MessageQueue } from '../../../client/messages/message-queue.ts';
 import { queueOfDedupKey } from '../../../client/producing/dedup.ts';
 import { configuredQueues, queueOfKeyHash } from '../../../client/producing/selector.ts';
 import { findMessageProperty } from '../../../protocol/batch-keys.ts';

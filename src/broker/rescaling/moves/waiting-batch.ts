@@ -1,5 +1,5 @@
 import { readU53 } from '../../../base/bytes.ts';
-import type { MessageQueue } from '../../../client/message-queue.ts';
+import type { MessageQueue } from '../../../client/messages/message-queue.ts';
 import { ENTRY_HEADER_BYTES, Entry } from '../../../log/layout.ts';
 import { LedgerError } from '../../../protocol/errors.ts';
 import { type Deferral, halfDelayOf } from '../../../protocol/half-delay.ts';

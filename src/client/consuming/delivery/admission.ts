@@ -1,7 +1,7 @@
 import { LedgerError } from '../../../protocol/errors.ts';
 import { CONSUMER_DIED, MAX_SENT_BACK } from '../../../protocol/operations/retries.ts';
-import type { ReceivedMessage } from '../../message.ts';
-import { bodyErrorOf } from '../../recipient.ts';
+import type { ReceivedMessage } from '../../messages/message.ts';
+import { bodyErrorOf } from '../../messages/recipient.ts';
 import type { ConsumerSettings } from '../consumer-settings.ts';
 import type { Expiry } from '../expiry.ts';
 import { NO_FURTHER_ATTEMPT, type RetryRequest, retryAtLevel } from '../failed-messages.ts';

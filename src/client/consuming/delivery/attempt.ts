@@ -1,4 +1,4 @@
-import type { ReceivedMessage } from '../../message.ts';
+import type { ReceivedMessage } from '../../messages/message.ts';
 import type { ProcessQueue } from '../process-queue.ts';
 
 /** Messages of one queue that go to the program together, in offset order. There is at least one. */

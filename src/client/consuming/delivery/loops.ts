@@ -1,5 +1,5 @@
 import { verdictOnFailure } from '../../attempts/verdict.ts';
-import type { ReceivedMessage } from '../../message.ts';
+import type { ReceivedMessage } from '../../messages/message.ts';
 import type { Admission } from './admission.ts';
 import type { Attempt } from './attempt.ts';
 import type { Outcomes } from './outcomes.ts';

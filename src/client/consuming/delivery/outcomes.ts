@@ -2,8 +2,8 @@ import type { Random } from '../../../io/random.ts';
 import { retryDelayOf } from '../../../protocol/operations/group-controls.ts';
 import { levelDelayMs } from '../../attempts/retry-backoff.ts';
 import { isLastAttempt, type Verdict } from '../../attempts/verdict.ts';
-import { backoffMs } from '../../backoff.ts';
-import type { ReceivedMessage } from '../../message.ts';
+import type { ReceivedMessage } from '../../messages/message.ts';
+import { backoffMs } from '../../waiting/backoff.ts';
 import type { ConsumerSettings } from '../consumer-settings.ts';
 import {
   type FailureSeams,

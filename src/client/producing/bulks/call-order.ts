@@ -1,7 +1,7 @@
 import type { Clock } from '../../../io/clock.ts';
 import { LedgerError } from '../../../protocol/errors.ts';
+import type { Router } from '../../connections/router.ts';
 import { PRODUCER_DEFAULTS } from '../../options.ts';
-import type { Router } from '../../router.ts';
 import { nameOf } from '../../typed/typed-topic.ts';
 import type { AnyMessage, SendResult } from '../../types.ts';
 import { Bulk, type BulkItem, type BulkLoad, type BulkTarget } from './bulk.ts';

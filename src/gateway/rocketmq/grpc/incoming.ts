@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import type { DescMessage, MessageInitShape } from '@bufbuild/protobuf';
-import type { ReceivedMessage } from '../../../client/message.ts';
+import type { ReceivedMessage } from '../../../client/messages/message.ts';
 import { isDlqTopic } from '../../../protocol/names.ts';
 import { MAX_PRIORITIES } from '../../../protocol/priorities.ts';
 import { Property } from '../../../protocol/properties.ts';

@@ -5,7 +5,7 @@
  * also after a failover. The gateway knows only which consumer a connection belongs to (members.ts). A client that has
  * reconnected says that with its next heartbeat, up to 30 s later; until then it is served without a name.
  */
-import type { MessageQueue } from '../../../client/message-queue.ts';
+import type { MessageQueue } from '../../../client/messages/message-queue.ts';
 import type { Clock, Timer } from '../../../io/clock.ts';
 import { RETRY_TOPIC_PREFIX } from '../../../protocol/names.ts';
 import { Op } from '../../../protocol/operations.ts';

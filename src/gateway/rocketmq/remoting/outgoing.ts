@@ -1,4 +1,4 @@
-import type { MessageQueue } from '../../../client/message-queue.ts';
+import type { MessageQueue } from '../../../client/messages/message-queue.ts';
 import type { Message } from '../../../client/types.ts';
 import { checkGroupName } from '../../../protocol/names.ts';
 import type { TopicRoute } from '../../../protocol/operations/routes.ts';

@@ -1,6 +1,6 @@
 import type { Reply } from '../../../client/client-core.ts';
-import { ReceivedBatch } from '../../../client/message.ts';
-import type { MessageQueue } from '../../../client/message-queue.ts';
+import { ReceivedBatch } from '../../../client/messages/message.ts';
+import type { MessageQueue } from '../../../client/messages/message-queue.ts';
 import type { Op } from '../../../protocol/operations.ts';
 
 /**

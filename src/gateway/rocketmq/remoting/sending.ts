@@ -1,4 +1,4 @@
-import type { MessageQueue } from '../../../client/message-queue.ts';
+import type { MessageQueue } from '../../../client/messages/message-queue.ts';
 import type { SendResult } from '../../../client/types.ts';
 import { LedgerError } from '../../../protocol/errors.ts';
 import { checkSendTopicName, isDlqTopic, isRetryTopic } from '../../../protocol/names.ts';

@@ -6,7 +6,7 @@
  * once. Clients would take seconds for that, in which a second member would take the remaining queues for added ones.
  */
 import { fetchOffsets } from '../../../client/consuming/fetch-offsets.ts';
-import type { MessageQueue } from '../../../client/message-queue.ts';
+import type { MessageQueue } from '../../../client/messages/message-queue.ts';
 import { isRetryTopic } from '../../../protocol/names.ts';
 import { Op, type ResponseBody } from '../../../protocol/operations.ts';
 import type { GatewayCluster } from '../cluster.ts';

@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib';
-import type { ReceivedMessage } from '../../../client/message.ts';
+import type { ReceivedMessage } from '../../../client/messages/message.ts';
 import { isDlqTopic } from '../../../protocol/names.ts';
 import { hasSeparator, Property, type PropertyList } from '../../../protocol/properties.ts';
 import { messageIdOf, userPropertiesOf } from '../message-fields.ts';

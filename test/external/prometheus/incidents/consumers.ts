@@ -1,6 +1,6 @@
 /* What goes wrong in an application's consumers, and what only looks so. */
 
-import type { ReceivedMessage } from '../../../../src/client/message.ts';
+import type { ReceivedMessage } from '../../../../src/client/messages/message.ts';
 import { NonRetryableError } from '../../../../src/index.ts';
 import { fail, HOUR, type Incident, type Scene, type Subject } from './incident.ts';
 import { MINUTE, type Stage } from './stage.ts';

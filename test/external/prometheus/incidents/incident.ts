@@ -1,4 +1,4 @@
-import type { ReceivedMessage } from '../../../../src/client/message.ts';
+import type { ReceivedMessage } from '../../../../src/client/messages/message.ts';
 import type { Message } from '../../../../src/client/types.ts';
 import type { Run } from './scraper.ts';
 import type { Stage } from './stage.ts';

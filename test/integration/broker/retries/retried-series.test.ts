@@ -4,7 +4,7 @@ import { readU32 } from '../../../../src/base/bytes.ts';
 import { StateLimits } from '../../../../src/broker/limits.ts';
 import { type Command, encodeCommand } from '../../../../src/broker/state/commands.ts';
 import { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
-import { ReceivedBatch } from '../../../../src/client/message.ts';
+import { ReceivedBatch } from '../../../../src/client/messages/message.ts';
 import { ERRORS } from '../../../../src/protocol/errors.ts';
 import { decodeBrokerFrame, encodeResponse } from '../../../../src/protocol/frame.ts';
 import type { PopResponse } from '../../../../src/protocol/operations/pops.ts';

@@ -3,7 +3,7 @@ import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { type Context, NoBrokerError } from '../../../../src/cli/context.ts';
 import { explain } from '../../../../src/cli/output/advice.ts';
-import { Denials } from '../../../../src/client/login.ts';
+import { Denials } from '../../../../src/client/connections/login.ts';
 import { LedgerClient } from '../../../../src/index.ts';
 import { LedgerError } from '../../../../src/protocol/errors.ts';
 import { startTestBroker, type TestBroker } from '../../../../src/testing.ts';

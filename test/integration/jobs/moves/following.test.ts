@@ -2,8 +2,8 @@ import { describe, expect, onTestFinished, test } from 'vitest';
 import { MAX_CANCELLABLE_MESSAGES, StateLimits } from '../../../../src/broker/limits.ts';
 import type { Interceptor } from '../../../../src/client/admin/group-port.ts';
 import { TopicAdmin } from '../../../../src/client/admin/topics/topic-admin.ts';
-import type { MessageQueue } from '../../../../src/client/message-queue.ts';
-import { NonRetryableError } from '../../../../src/client/non-retryable-error.ts';
+import { NonRetryableError } from '../../../../src/client/attempts/non-retryable-error.ts';
+import type { MessageQueue } from '../../../../src/client/messages/message-queue.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { DAY_MS, GROUPS, inLab, type Lab, range, unique } from './lab.ts';
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { NonRetryableError } from '../../../../src/client/non-retryable-error.ts';
+import { NonRetryableError } from '../../../../src/client/attempts/non-retryable-error.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { DAY_MS, inLab, range, unique } from './lab.ts';
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { NonRetryableError } from '../../../../src/client/non-retryable-error.ts';
+import { NonRetryableError } from '../../../../src/client/attempts/non-retryable-error.ts';
 import type { JobHandler } from '../../../../src/index.ts';
 import { seedsOr } from '../../../tools/seeds/chosen.ts';
 import { GROUPS, inLab, range, unique } from './lab.ts';

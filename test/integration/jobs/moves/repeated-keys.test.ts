@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { assertApplied } from '../../../../src/client/admin/topics/topic-admin.ts';
-import { NonRetryableError } from '../../../../src/client/non-retryable-error.ts';
+import { NonRetryableError } from '../../../../src/client/attempts/non-retryable-error.ts';
 import { DAY_MS, inLab, type Lab, range, unique } from './lab.ts';
 
 const TOPIC = 'spread';

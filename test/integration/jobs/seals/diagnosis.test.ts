@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { ReceivedMessage } from '../../../../src/client/message.ts';
+import type { ReceivedMessage } from '../../../../src/client/messages/message.ts';
 import { openCore } from '../../../../src/client/open-core.ts';
 import { clusterOf } from '../../../../src/dashboard/cluster.ts';
 import { groupNow } from '../../../../src/dashboard/diagnosis/group-state.ts';

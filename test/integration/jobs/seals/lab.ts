@@ -3,7 +3,7 @@ import { GroupPort } from '../../../../src/client/admin/group-port.ts';
 import { TopicAdmin, topicsOf } from '../../../../src/client/admin/topics/topic-admin.ts';
 import { closedIn, newestRecord, planUpdate } from '../../../../src/client/admin/topics/topic-plan.ts';
 import { TopicSpread } from '../../../../src/client/admin/topics/topic-spread.ts';
-import type { ReceivedMessage } from '../../../../src/client/message.ts';
+import type { ReceivedMessage } from '../../../../src/client/messages/message.ts';
 import { openCore } from '../../../../src/client/open-core.ts';
 import { withHandover } from '../../../../src/dashboard/diagnosis/handover-cause.ts';
 import { Op, type RequestOp, type Requests } from '../../../../src/protocol/operations.ts';

@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { StateLimits } from '../../../../src/broker/limits.ts';
-import { Router } from '../../../../src/client/router.ts';
+import { Router } from '../../../../src/client/connections/router.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { LeaderNotes } from '../../../../src/routing/leader-notes.ts';
 import { seedsOr } from '../../../tools/seeds/chosen.ts';

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { DeadLetters, type NewestDeadLetters } from '../../../../src/client/admin/dead-letters.ts';
+import { Warnings } from '../../../../src/client/callbacks/warnings.ts';
 import type { ClientCore, LeaderRequestOptions } from '../../../../src/client/client-core.ts';
-import { Warnings } from '../../../../src/client/warnings.ts';
 import { ERRORS, LedgerError } from '../../../../src/protocol/errors.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { batchFirstSequence, batchProducerEpoch, batchProducerId } from '../../../../src/protocol/record-batch.ts';

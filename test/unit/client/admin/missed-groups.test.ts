@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { Admin } from '../../../../src/client/admin/admin.ts';
-import { Warnings } from '../../../../src/client/warnings.ts';
+import { Warnings } from '../../../../src/client/callbacks/warnings.ts';
 import { BrokerGroups } from '../../../tools/support/broker-groups.ts';
 
 /** Two broker groups with the topic `orders`, the consumer group `billing` and the user `ann`. */

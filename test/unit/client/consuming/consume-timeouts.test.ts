@@ -5,7 +5,7 @@ import { LoopStep } from '../../../../src/client/consuming/delivery/loops.ts';
 import type { FailedMessages, FailureSeams } from '../../../../src/client/consuming/failed-messages.ts';
 import { messageFilter } from '../../../../src/client/consuming/message-filter.ts';
 import { ProcessQueue } from '../../../../src/client/consuming/process-queue.ts';
-import { ReceivedBatch, type ReceivedMessage } from '../../../../src/client/message.ts';
+import { ReceivedBatch, type ReceivedMessage } from '../../../../src/client/messages/message.ts';
 import type { ConsumerOptions } from '../../../../src/client/options.ts';
 import type { FilterFunction } from '../../../../src/client/types.ts';
 import { Batch, Codec, sealBatch } from '../../../../src/protocol/record-batch.ts';

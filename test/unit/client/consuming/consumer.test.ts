@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import type { Consumer } from '../../../../src/client/consuming/consumer.ts';
 import { ProcessQueue } from '../../../../src/client/consuming/process-queue.ts';
 import type { LedgerClient } from '../../../../src/client/ledger-client.ts';
-import { ReceivedBatch, type ReceivedMessage } from '../../../../src/client/message.ts';
+import { ReceivedBatch, type ReceivedMessage } from '../../../../src/client/messages/message.ts';
 import type { ConsumerOptions } from '../../../../src/client/options.ts';
 import type { ConsumeContext } from '../../../../src/client/types.ts';
 import type { LedgerError } from '../../../../src/protocol/errors.ts';

@@ -5,7 +5,7 @@ import { consumerSettings } from '../../../../src/client/consuming/consumer-sett
 import { HandlerRunner } from '../../../../src/client/consuming/delivery/handler-runner.ts';
 import type { FailedMessages, FailureSeams } from '../../../../src/client/consuming/failed-messages.ts';
 import { ProcessQueue } from '../../../../src/client/consuming/process-queue.ts';
-import { ReceivedBatch, type ReceivedMessage } from '../../../../src/client/message.ts';
+import { ReceivedBatch, type ReceivedMessage } from '../../../../src/client/messages/message.ts';
 import type { ConsumerOptions } from '../../../../src/client/options.ts';
 import type { ConsumeContext, SlowHandler } from '../../../../src/client/types.ts';
 import { LedgerError } from '../../../../src/protocol/errors.ts';

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import type { ReceivedMessage } from '../../../../src/client/message.ts';
+import type { ReceivedMessage } from '../../../../src/client/messages/message.ts';
 import type { ConsumerOptions } from '../../../../src/client/options.ts';
 import type { SendBackRequest } from '../../../../src/protocol/operations/retries.ts';
 import { Op, type Requests } from '../../../../src/protocol/operations.ts';

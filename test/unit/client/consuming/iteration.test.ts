@@ -1,6 +1,6 @@
 import { describe, expect, test, vi } from 'vitest';
 import type { Consumer } from '../../../../src/client/consuming/consumer.ts';
-import type { ReceivedMessage } from '../../../../src/client/message.ts';
+import type { ReceivedMessage } from '../../../../src/client/messages/message.ts';
 import type { ConsumerOptions } from '../../../../src/client/options.ts';
 import { ScriptedGroup } from '../../../tools/support/scripted-broker.ts';
 

@@ -3,7 +3,7 @@ import type { ClientCore } from '../../../../src/client/client-core.ts';
 import { consumerSettings } from '../../../../src/client/consuming/consumer-settings.ts';
 import { Fetcher } from '../../../../src/client/consuming/fetcher.ts';
 import { ProcessQueue } from '../../../../src/client/consuming/process-queue.ts';
-import type { ReceivedMessage } from '../../../../src/client/message.ts';
+import type { ReceivedMessage } from '../../../../src/client/messages/message.ts';
 import type { ConsumerOptions } from '../../../../src/client/options.ts';
 import type { LedgerError } from '../../../../src/protocol/errors.ts';
 import type { PullRequest, PullResponse } from '../../../../src/protocol/operations/pull.ts';

@@ -4,7 +4,7 @@ import { HandlerRunner } from '../../../../src/client/consuming/delivery/handler
 import { LoopStep } from '../../../../src/client/consuming/delivery/loops.ts';
 import { Pauses } from '../../../../src/client/consuming/pauses.ts';
 import { ProcessQueue } from '../../../../src/client/consuming/process-queue.ts';
-import { ReceivedBatch, type ReceivedMessage } from '../../../../src/client/message.ts';
+import { ReceivedBatch, type ReceivedMessage } from '../../../../src/client/messages/message.ts';
 import type { ConsumerOptions } from '../../../../src/client/options.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import { ManualClock } from '../../../tools/support/manual-clock.ts';

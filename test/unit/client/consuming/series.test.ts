@@ -3,7 +3,7 @@ import type { ClientCore } from '../../../../src/client/client-core.ts';
 import { consumerSettings } from '../../../../src/client/consuming/consumer-settings.ts';
 import { Fetcher, type FetcherEvents } from '../../../../src/client/consuming/fetcher.ts';
 import { ProcessQueue } from '../../../../src/client/consuming/process-queue.ts';
-import { ReceivedBatch } from '../../../../src/client/message.ts';
+import { ReceivedBatch } from '../../../../src/client/messages/message.ts';
 import type { PullRequest } from '../../../../src/protocol/operations/pull.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import { ManualClock } from '../../../tools/support/manual-clock.ts';

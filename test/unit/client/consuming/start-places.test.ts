@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import type { ReceivedMessage } from '../../../../src/client/message.ts';
+import type { ReceivedMessage } from '../../../../src/client/messages/message.ts';
 import type { Assignment, GroupJoinRequest } from '../../../../src/protocol/operations/groups.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { ScriptedGroup } from '../../../tools/support/scripted-broker.ts';

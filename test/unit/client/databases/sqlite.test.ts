@@ -3,9 +3,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { describe, expect, onTestFinished, test } from 'vitest';
+import { NonRetryableError } from '../../../../src/client/attempts/non-retryable-error.ts';
 import type { SqliteOptions } from '../../../../src/client/databases/sqlite.ts';
 import { SqliteMarks } from '../../../../src/client/idempotent/sqlite-marks.ts';
-import { NonRetryableError } from '../../../../src/client/non-retryable-error.ts';
 import { SqliteOutcomes } from '../../../../src/client/transactions/sqlite-outcomes.ts';
 import { ManualClock } from '../../../tools/support/manual-clock.ts';
 

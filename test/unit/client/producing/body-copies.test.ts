@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { BufferPool } from '../../../../src/client/buffer-pool.ts';
 import { BodyCopies, type CopiedBody } from '../../../../src/client/producing/body-copies.ts';
+import { BufferPool } from '../../../../src/client/producing/buffer-pool.ts';
 
 const step = fc.record({
   sizeBytes: fc.oneof(fc.nat(100), fc.nat(20_000), fc.nat(100_000)),

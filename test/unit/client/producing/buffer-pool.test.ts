@@ -1,6 +1,6 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { BufferPool } from '../../../../src/client/buffer-pool.ts';
+import { BufferPool } from '../../../../src/client/producing/buffer-pool.ts';
 
 const KIB = 1024;
 const MIB = 1024 * KIB;

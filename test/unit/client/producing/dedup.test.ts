@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import type { MessageQueue } from '../../../../src/client/message-queue.ts';
+import type { MessageQueue } from '../../../../src/client/messages/message-queue.ts';
 import { queueOfDedupKey } from '../../../../src/client/producing/dedup.ts';
 import type { SendResult } from '../../../../src/client/types.ts';
 import { ScriptedGroup } from '../../../tools/support/scripted-broker.ts';

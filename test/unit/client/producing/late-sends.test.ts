@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { FlowWindow } from '../../../../src/client/flow-window.ts';
+import { FlowWindow } from '../../../../src/client/connections/flow-window.ts';
 import { LateSends } from '../../../../src/client/producing/late-sends.ts';
 import { producerSettings } from '../../../../src/client/producing/producer-settings.ts';
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import type { MessageQueue } from '../../../../src/client/message-queue.ts';
+import type { MessageQueue } from '../../../../src/client/messages/message-queue.ts';
 import type { ProducerOptions } from '../../../../src/client/options.ts';
 import type { Producer } from '../../../../src/client/producing/producer.ts';
 import type { Message, SendResult } from '../../../../src/client/types.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { withEnvironment } from '../../../../src/client/endpoints.ts';
+import { withEnvironment } from '../../../../src/client/connections/endpoints.ts';
 import type { BrokerRoute } from '../../../../src/protocol/operations/routes.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { endpointOf, RelayWorld, SEED } from './relay-world.ts';

@@ -5,7 +5,7 @@ import { NEWEST_FEATURE_LEVEL } from '../../../../../src/broker/admin/settings/s
 import type { DeliveryReference } from '../../../../../src/broker/sending/references/state/delivery.ts';
 import { seriesLength } from '../../../../../src/broker/sending/references/state/reference-series.ts';
 import { BatchIndexes } from '../../../../../src/broker/streams/pull/batch-indexes.ts';
-import { ReceivedBatch, type ReceivedMessage } from '../../../../../src/client/message.ts';
+import { ReceivedBatch, type ReceivedMessage } from '../../../../../src/client/messages/message.ts';
 import { ENTRY_HEADER_BYTES } from '../../../../../src/log/layout.ts';
 import { compressor } from '../../../../../src/protocol/body-codecs.ts';
 import { decodeBrokerFrame, encodeResponse } from '../../../../../src/protocol/frame.ts';

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { crc32, deflateSync, zstdCompressSync } from 'node:zlib';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { Admin } from '../../../../../src/client/admin/admin.ts';
-import { ReceivedBatch, type ReceivedMessage } from '../../../../../src/client/message.ts';
+import { ReceivedBatch, type ReceivedMessage } from '../../../../../src/client/messages/message.ts';
 import { GatewayCluster } from '../../../../../src/gateway/rocketmq/cluster.ts';
 import { placeOf, unqueuedOffsetOf } from '../../../../../src/gateway/rocketmq/remoting/commit-log-offset.ts';
 import type { Frame } from '../../../../../src/gateway/rocketmq/remoting/frame.ts';

@@ -5,7 +5,7 @@ import { PopQueue } from '../../../../../src/broker/jobs/pop/state/pop-queue.ts'
 import { WaitingRoom } from '../../../../../src/broker/jobs/pop/state/waiting-room.ts';
 import { StateLimits } from '../../../../../src/broker/limits.ts';
 import { encodeCommand } from '../../../../../src/broker/state/commands.ts';
-import { ReceivedBatch } from '../../../../../src/client/message.ts';
+import { ReceivedBatch } from '../../../../../src/client/messages/message.ts';
 import {
   POP_CONSUMER_SILENCE_MS,
   type PopDescription,

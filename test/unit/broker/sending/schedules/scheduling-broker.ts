@@ -1,5 +1,5 @@
 import { expect } from 'vitest';
-import { ReceivedBatch, type ReceivedMessage } from '../../../../../src/client/message.ts';
+import { ReceivedBatch, type ReceivedMessage } from '../../../../../src/client/messages/message.ts';
 import type {
   ListedSchedule,
   MessageTemplate,

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { describe, expect, test } from 'vitest';
 import { NEWEST_FEATURE_LEVEL } from '../../../../../src/broker/admin/settings/state/feature-level.ts';
 import { queryMessages } from '../../../../../src/client/admin/message-search.ts';
-import { ReceivedBatch } from '../../../../../src/client/message.ts';
+import { ReceivedBatch } from '../../../../../src/client/messages/message.ts';
 import { compressor } from '../../../../../src/protocol/body-codecs.ts';
 import type { PopResponse } from '../../../../../src/protocol/operations/pops.ts';
 import type { PullResponse } from '../../../../../src/protocol/operations/pull.ts';

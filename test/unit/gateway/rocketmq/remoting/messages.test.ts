@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { ReceivedMessage } from '../../../../../src/client/message.ts';
+import type { ReceivedMessage } from '../../../../../src/client/messages/message.ts';
 import type { GatewayCluster } from '../../../../../src/gateway/rocketmq/cluster.ts';
 import {
   commitLogOffsetOf,

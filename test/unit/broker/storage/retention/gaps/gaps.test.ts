@@ -3,7 +3,7 @@ import type { QueueState } from '../../../../../../src/broker/admin/topics/state
 import type { PopReceipt } from '../../../../../../src/broker/jobs/pop/state/commands.ts';
 import { SkippedStarts } from '../../../../../../src/broker/streams/offsets/skipped-starts.ts';
 import { Slicer } from '../../../../../../src/broker/streams/pull/slices.ts';
-import { ReceivedBatch } from '../../../../../../src/client/message.ts';
+import { ReceivedBatch } from '../../../../../../src/client/messages/message.ts';
 import { ERRORS } from '../../../../../../src/protocol/errors.ts';
 import type { PullResponse } from '../../../../../../src/protocol/operations/pull.ts';
 import { messagesIn } from '../../../../../../src/protocol/operations/topics.ts';

@@ -4,7 +4,7 @@ import type { PopReceipt } from '../../../../../../src/broker/jobs/pop/state/com
 import { RetainedQueue } from '../../../../../../src/broker/storage/retention/extended/state/retained-queue.ts';
 import type { RunReader } from '../../../../../../src/broker/storage/retention/extended/state/runs.ts';
 import { Slicer } from '../../../../../../src/broker/streams/pull/slices.ts';
-import { ReceivedBatch } from '../../../../../../src/client/message.ts';
+import { ReceivedBatch } from '../../../../../../src/client/messages/message.ts';
 import { UnitBatch } from '../../../../../../src/log/indexes/consume-queue-types.ts';
 import type { PullResponse } from '../../../../../../src/protocol/operations/pull.ts';
 import { Op } from '../../../../../../src/protocol/operations.ts';
