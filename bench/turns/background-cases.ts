@@ -12,7 +12,7 @@ import { nodeIo } from '../../src/io/node/io.ts';
 import { NodeScheduler } from '../../src/io/node/scheduler.ts';
 import { EntryType } from '../../src/replica/types.ts';
 import { ServerMetrics } from '../../src/server/monitoring/server-metrics.ts';
-import { TimerHarness } from '../../test/unit/broker/sending/delay/timer-harness.ts';
+import { TimerHarness } from '../../test/tools/support/broker/timer-harness.ts';
 import { leaderOf } from './client-cases.ts';
 import type { Case } from './sizes.ts';
 import { emptyQueues } from './state-cases.ts';

@@ -10,10 +10,10 @@ import { NativeGateway } from '../../src/gateway/native.ts';
 import { encodeRequest } from '../../src/protocol/frame.ts';
 import { Op, type RequestOp, type Requests } from '../../src/protocol/operations.ts';
 import { EntryType } from '../../src/replica/types.ts';
+import { SecuredBroker } from '../../test/tools/support/broker/secured.ts';
 import { create } from '../../test/tools/support/commands.ts';
 import { BrokerHarness, makeBatch } from '../../test/tools/support/fake-broker.ts';
-import { SecuredBroker } from '../../test/unit/broker/admin/access/secured.ts';
-import { FakeNet } from '../../test/unit/gateway/fake-world.ts';
+import { FakeNet } from '../../test/tools/support/gateway/fake-world.ts';
 import type { Case, Work } from './sizes.ts';
 import { apply, fillMembers, fillTransactions, queuesOf, scattered, times } from './states.ts';
 

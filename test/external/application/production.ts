@@ -8,8 +8,8 @@ import { definitionsOf, USERS } from '../../application/definitions.ts';
 import { BROKER_GROUPS, QUEUES } from '../../application/queues.ts';
 import { PATIENCE_MS } from '../../application/times.ts';
 import { authority } from '../../tools/support/certificates.ts';
+import { cli, type Ran } from '../../tools/support/cli/run.ts';
 import { NginxProcess, siteIn } from '../../tools/support/nginx.ts';
-import { cli, type Ran } from '../../unit/cli/run.ts';
 import { RealSetup } from './setup.ts';
 
 const MANUAL = join(import.meta.dirname, '../../../docs/operations/servers.md');

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { expect, onTestFinished, test } from 'vitest';
 import { LedgerClient } from '../../../src/index.ts';
-import { OneBroker } from '../../unit/server/one-broker.ts';
+import { OneBroker } from '../../tools/support/server/one-broker.ts';
 
 const PROGRAM = join(import.meta.dirname, 'python_habits.py');
 const GUIDE = join(import.meta.dirname, '../../../docs/guide/http-workers.md');

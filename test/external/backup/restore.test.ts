@@ -10,7 +10,7 @@ import { LocalReplica } from '../../../src/cli/local/local-replica.ts';
 import { type ConfigKey, flagOf } from '../../../src/config.ts';
 import { LedgerClient, type SendResult } from '../../../src/index.ts';
 import { drain, until } from '../../integration/e2e/test-cluster.ts';
-import { cli, type Ran } from '../../unit/cli/run.ts';
+import { cli, type Ran } from '../../tools/support/cli/run.ts';
 import { S3Server } from './s3-server.ts';
 
 const HOST = '127.0.0.1';

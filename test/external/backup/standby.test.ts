@@ -7,7 +7,7 @@ import { type ConfigKey, flagOf } from '../../../src/config.ts';
 import { LedgerClient } from '../../../src/index.ts';
 import { probeStore } from '../../../src/standby/store-probe.ts';
 import { drain, until } from '../../integration/e2e/test-cluster.ts';
-import { cli, type Ran } from '../../unit/cli/run.ts';
+import { cli, type Ran } from '../../tools/support/cli/run.ts';
 import { S3Server } from './s3-server.ts';
 
 const TIMEOUT_MS = 180_000;

@@ -5,7 +5,7 @@ import type { Page } from 'playwright-core';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { LedgerClient, NonRetryableError } from '../../../src/index.ts';
 import { Perm } from '../../../src/protocol/perm.ts';
-import { OneBroker } from '../../unit/server/one-broker.ts';
+import { OneBroker } from '../../tools/support/server/one-broker.ts';
 import { launchChromium, takePictures } from './chromium.ts';
 
 const PASSWORD = 'the first password';

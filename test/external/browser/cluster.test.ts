@@ -2,8 +2,8 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
-import { cli } from '../../unit/cli/run.ts';
-import { OneBroker } from '../../unit/server/one-broker.ts';
+import { cli } from '../../tools/support/cli/run.ts';
+import { OneBroker } from '../../tools/support/server/one-broker.ts';
 import { launchChromium, takePictures, troubleOf, violations } from './chromium.ts';
 import { POISON, startTroubledCluster, type TroubledCluster } from './troubled-cluster.ts';
 

@@ -7,7 +7,7 @@ import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { openDashboard } from '../../../src/cli/commands/open-dashboard.ts';
 import { LocalCluster } from '../../../src/cli/local/local-cluster.ts';
 import { LedgerClient, NonRetryableError, type PoppedMessage } from '../../../src/index.ts';
-import { cli } from '../../unit/cli/run.ts';
+import { cli } from '../../tools/support/cli/run.ts';
 import { launchChromium, takePictures, violations } from './chromium.ts';
 
 const HOUR_MS = 3_600_000;

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import type { Browser, Locator, Page } from 'playwright-core';
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { LedgerClient, NonRetryableError, type ReceivedMessage } from '../../../src/index.ts';
-import { OneBroker } from '../../unit/server/one-broker.ts';
+import { OneBroker } from '../../tools/support/server/one-broker.ts';
 import { launchChromium, takePictures, troubleOf, violations } from './chromium.ts';
 
 const PASSWORD = 'the first password';

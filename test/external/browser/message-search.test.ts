@@ -6,7 +6,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { openDashboard } from '../../../src/cli/commands/open-dashboard.ts';
 import { LocalCluster } from '../../../src/cli/local/local-cluster.ts';
 import { LedgerClient, NonRetryableError } from '../../../src/index.ts';
-import { cli } from '../../unit/cli/run.ts';
+import { cli } from '../../tools/support/cli/run.ts';
 import { launchChromium, takePicture, violations } from './chromium.ts';
 
 const stack = new AsyncDisposableStack();

@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import type { Browser, BrowserContext, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import { LedgerClient, NonRetryableError } from '../../../src/index.ts';
-import { cli } from '../../unit/cli/run.ts';
-import { OneBroker } from '../../unit/server/one-broker.ts';
+import { cli } from '../../tools/support/cli/run.ts';
+import { OneBroker } from '../../tools/support/server/one-broker.ts';
 import { launchChromium, takePicture } from './chromium.ts';
 
 const PASSWORD = 'a password for all';

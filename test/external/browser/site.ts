@@ -8,8 +8,8 @@ import { freeBasePort } from '../../../src/cli/local/local-ports.ts';
 import type { LedgerClient } from '../../../src/index.ts';
 import { TestCluster, until } from '../../integration/e2e/test-cluster.ts';
 import { authority } from '../../tools/support/certificates.ts';
+import { cli, type Ran } from '../../tools/support/cli/run.ts';
 import { NginxProcess } from '../../tools/support/nginx.ts';
-import { cli, type Ran } from '../../unit/cli/run.ts';
 import { launchChromium } from './chromium.ts';
 
 export const PATIENT = { timeout: 60_000 };

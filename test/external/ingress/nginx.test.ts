@@ -6,8 +6,8 @@ import { freeBasePort } from '../../../src/cli/local/local-ports.ts';
 import type { BrokersPage } from '../../../src/dashboard/api/brokers.ts';
 import { TestCluster } from '../../integration/e2e/test-cluster.ts';
 import { authority } from '../../tools/support/certificates.ts';
+import { cli, type Ran } from '../../tools/support/cli/run.ts';
 import { NginxProcess, siteIn } from '../../tools/support/nginx.ts';
-import { cli, type Ran } from '../../unit/cli/run.ts';
 
 const PAGE = join(import.meta.dirname, '../../../docs/operations/servers.md');
 const HOST = '127.0.0.1';

@@ -3,8 +3,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { stringify } from 'yaml';
-import { isAboutMessages } from '../../unit/k8s/monitoring/alert-subjects.ts';
-import { alerts, allRules, type Rule, readRuleTests } from '../../unit/k8s/monitoring/rule-files.ts';
+import { isAboutMessages } from '../../tools/support/k8s/alert-subjects.ts';
+import { alerts, allRules, type Rule, readRuleTests } from '../../tools/support/k8s/rule-files.ts';
 import { promtool } from './promtool.ts';
 
 const scratch = mkdtempSync(join(tmpdir(), 'ledgermq-promtool-'));

@@ -7,8 +7,8 @@ import type { LedgerClient } from '../../../src/index.ts';
 import { NodeRandom } from '../../../src/io/node/random.ts';
 import { DatagramCodec, DatagramType } from '../../../src/routing/datagram.ts';
 import { TestCluster, until } from '../../integration/e2e/test-cluster.ts';
-import { cli } from '../../unit/cli/run.ts';
-import { alerts } from '../../unit/k8s/monitoring/rule-files.ts';
+import { cli } from '../../tools/support/cli/run.ts';
+import { alerts } from '../../tools/support/k8s/rule-files.ts';
 import { PrometheusServer, type Sample } from './prometheus-server.ts';
 
 /**

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { stringify } from 'yaml';
 import { until } from '../../integration/e2e/test-cluster.ts';
-import { RULES_FILE } from '../../unit/k8s/monitoring/rule-files.ts';
+import { RULES_FILE } from '../../tools/support/k8s/rule-files.ts';
 
 const HOST = '127.0.0.1';
 /** Ports of 127.0.0.1 are taken by others between the look and the use, now and then. */

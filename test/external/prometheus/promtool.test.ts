@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, test } from 'vitest';
 import { parse, stringify } from 'yaml';
-import { ROOT, RULES_FILE, RULES_TEST_FILE } from '../../unit/k8s/monitoring/rule-files.ts';
+import { ROOT, RULES_FILE, RULES_TEST_FILE } from '../../tools/support/k8s/rule-files.ts';
 import { promtool } from './promtool.ts';
 
 const scratch = mkdtempSync(join(tmpdir(), 'ledgermq-promtool-'));

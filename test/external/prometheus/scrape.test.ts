@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { httpGet } from '../../../src/cli/local/local-ports.ts';
 import { TestCluster, until } from '../../integration/e2e/test-cluster.ts';
-import { allQueries, filledIn } from '../../unit/k8s/monitoring/dashboard-files.ts';
-import { alerts, allRules, readRules } from '../../unit/k8s/monitoring/rule-files.ts';
+import { allQueries, filledIn } from '../../tools/support/k8s/dashboard-files.ts';
+import { alerts, allRules, readRules } from '../../tools/support/k8s/rule-files.ts';
 import { Load } from './load.ts';
 import { PrometheusServer } from './prometheus-server.ts';
 import { promtool } from './promtool.ts';

@@ -5,9 +5,9 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { LocalCluster } from '../../../src/cli/local/local-cluster.ts';
 import { LedgerClient } from '../../../src/index.ts';
 import { until } from '../../integration/e2e/test-cluster.ts';
-import { cli } from '../../unit/cli/run.ts';
-import { allQueries, filledIn } from '../../unit/k8s/monitoring/dashboard-files.ts';
-import { alerts, readRules } from '../../unit/k8s/monitoring/rule-files.ts';
+import { cli } from '../../tools/support/cli/run.ts';
+import { allQueries, filledIn } from '../../tools/support/k8s/dashboard-files.ts';
+import { alerts, readRules } from '../../tools/support/k8s/rule-files.ts';
 import { PrometheusServer } from './prometheus-server.ts';
 
 /**

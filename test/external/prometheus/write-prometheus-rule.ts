@@ -1,4 +1,4 @@
 import { writeFileSync } from 'node:fs';
-import { PROMETHEUS_RULE_FILE, prometheusRuleText } from '../../unit/k8s/monitoring/rule-files.ts';
+import { PROMETHEUS_RULE_FILE, prometheusRuleText } from '../../tools/support/k8s/rule-files.ts';
 
 writeFileSync(PROMETHEUS_RULE_FILE, prometheusRuleText());

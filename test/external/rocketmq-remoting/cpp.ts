@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { expect } from 'vitest';
 import { until } from '../../integration/e2e/test-cluster.ts';
-import { decodeMessages, TestClient } from '../../unit/gateway/rocketmq/remoting/test-client.ts';
+import { decodeMessages, TestClient } from '../../tools/support/gateway/test-client.ts';
 import { remotingAddress } from './commands.ts';
 import { type Client, plain, scenario } from './scenarios.ts';
 import { bodies, numbers, type Stage, untilAll, WAIT_MS } from './stage.ts';

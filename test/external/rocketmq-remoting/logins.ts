@@ -5,7 +5,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { LedgerClient } from '../../../src/index.ts';
 import { until } from '../../integration/e2e/test-cluster.ts';
 import { authority } from '../../tools/support/certificates.ts';
-import { OneBroker } from '../../unit/server/one-broker.ts';
+import { OneBroker } from '../../tools/support/server/one-broker.ts';
 import type { Access, Language, RemotingDriver } from './commands.ts';
 import { mqadmin } from './mqadmin.ts';
 import { consume, send, WAIT_MS } from './stage.ts';

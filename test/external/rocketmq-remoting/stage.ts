@@ -4,7 +4,7 @@ import { pipeline } from 'node:stream';
 import { expect } from 'vitest';
 import type { Admin, LedgerClient } from '../../../src/index.ts';
 import { TestCluster, until } from '../../integration/e2e/test-cluster.ts';
-import { TestClient } from '../../unit/gateway/rocketmq/remoting/test-client.ts';
+import { TestClient } from '../../tools/support/gateway/test-client.ts';
 import {
   type Access,
   type How,

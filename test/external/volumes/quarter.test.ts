@@ -12,7 +12,7 @@ import { LocalCluster } from '../../../src/cli/local/local-cluster.ts';
 import { LedgerClient, type LedgerError, NonRetryableError, type ReceivedMessage } from '../../../src/index.ts';
 import { MIB, until } from '../../integration/e2e/test-cluster.ts';
 import { Volumes } from '../../jepsen-lite/volumes.ts';
-import { cli, type Ran } from '../../unit/cli/run.ts';
+import { cli, type Ran } from '../../tools/support/cli/run.ts';
 import { consumeByGrpc, consumeByRemoting } from './rocketmq-groups.ts';
 
 const DAY_MS = 24 * 3_600_000;

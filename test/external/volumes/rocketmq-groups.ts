@@ -1,7 +1,7 @@
 import { SimpleConsumer } from 'rocketmq-client-nodejs';
 import { expect } from 'vitest';
-import { decodeMessages, TestClient } from '../../unit/gateway/rocketmq/remoting/test-client.ts';
-import { SILENT } from '../../unit/gateway/rocketmq/test-gateway.ts';
+import { decodeMessages, TestClient } from '../../tools/support/gateway/test-client.ts';
+import { SILENT } from '../../tools/support/gateway/test-gateway.ts';
 
 /** Starts a gRPC consumer, finishes the messages of one answer, and stops. @param port the broker's client port */
 export async function consumeByGrpc(port: number, topic: string): Promise<string[]> {

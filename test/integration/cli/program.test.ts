@@ -11,7 +11,7 @@ import { describeFailure } from '../../../src/cli/output/advice.ts';
 import { COMMANDS } from '../../../src/cli/program.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import { explainStart } from '../../../src/server/process/start-failure.ts';
-import { cli } from '../../unit/cli/run.ts';
+import { cli } from '../../tools/support/cli/run.ts';
 
 describe('command line', () => {
   test('command line: help is data and exits 0, for the program and every command', async () => {

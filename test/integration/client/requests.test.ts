@@ -10,7 +10,7 @@ import {
   type PopConsumerOptions,
   type ReceivedMessage,
 } from '../../../src/index.ts';
-import { cli } from '../../unit/cli/run.ts';
+import { cli } from '../../tools/support/cli/run.ts';
 import { SecureBroker } from '../reader/secure-broker.ts';
 
 const WAIT = { timeout: 30_000, interval: 20 };

@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { formatProperties } from '../../../src/gateway/rocketmq/remoting/properties.ts';
+import { TestClient } from '../../tools/support/gateway/test-client.ts';
 import { SocketlessHttp } from '../../tools/support/http-jobs.ts';
-import { TestClient } from '../../unit/gateway/rocketmq/remoting/test-client.ts';
 import { drain, numbered, TestCluster, texts } from './test-cluster.ts';
 
 const TOPIC = 'orders';

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { freeBasePort, PORT_STRIDE } from '../../../src/cli/local/local-ports.ts';
 import { LocalReplica } from '../../../src/cli/local/local-replica.ts';
-import { cli } from '../../unit/cli/run.ts';
+import { cli } from '../../tools/support/cli/run.ts';
 import { dense, drain, TestCluster, texts, until } from './test-cluster.ts';
 
 const HOST = '127.0.0.1';

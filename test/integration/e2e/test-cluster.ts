@@ -8,8 +8,8 @@ import { httpGet } from '../../../src/cli/local/local-ports.ts';
 import { type ClientOptions, LedgerClient, type MessageQueue, type ReceivedMessage } from '../../../src/index.ts';
 import { RING_BYTES, RING_NAME, readRing } from '../../../src/log/recovery/ring.ts';
 import { COMPRESSED, segmentFilesIn, segmentName } from '../../../src/log/segments/segment.ts';
+import { cli, type Ran } from '../../tools/support/cli/run.ts';
 import { expandedSegment } from '../../tools/support/compressed-segment.ts';
-import { cli, type Ran } from '../../unit/cli/run.ts';
 
 export const MIB = 1024 * 1024;
 const POLL_MS = 10;

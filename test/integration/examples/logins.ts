@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { LocalClusterOptions } from '../../../src/cli/local/local-cluster.ts';
-import { cli, type Ran } from '../../unit/cli/run.ts';
+import { cli, type Ran } from '../../tools/support/cli/run.ts';
 import { TestCluster } from '../e2e/test-cluster.ts';
 
 /** A cluster whose clients must log in. */

@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { LedgerClient, NonRetryableError, type SendResult } from '../../../src/index.ts';
-import { OneBroker } from '../../unit/server/one-broker.ts';
+import { OneBroker } from '../../tools/support/server/one-broker.ts';
 import { type Need, needsTo } from './permission-table.ts';
 
 const PASSWORD = 'the password of all users';

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { pathToFileURL } from 'node:url';
 import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest';
-import type { Ran } from '../../unit/cli/run.ts';
+import type { Ran } from '../../tools/support/cli/run.ts';
 import { TestCluster } from '../e2e/test-cluster.ts';
 import { startGuarded } from './logins.ts';
 

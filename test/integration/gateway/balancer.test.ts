@@ -2,8 +2,8 @@ import { once } from 'node:events';
 import { expect, test } from 'vitest';
 import { LedgerClient } from '../../../src/index.ts';
 import { nodeIo } from '../../../src/io/node/io.ts';
+import { OneBroker } from '../../tools/support/server/one-broker.ts';
 import { tcpProxy } from '../../tools/support/tcp-proxy.ts';
-import { OneBroker } from '../../unit/server/one-broker.ts';
 
 test('a client does not wait for a connection that a balancer has given to a silent broker, and leaves none open', async () => {
   await using broker = await OneBroker.start(() => ({}));

@@ -7,7 +7,7 @@ import { overviewPage } from '../../../src/dashboard/answers/overview.ts';
 import { clusterOf } from '../../../src/dashboard/cluster.ts';
 import { type Sources, sourcesOf } from '../../../src/dashboard/sources.ts';
 import { healthText } from '../../../src/dashboard/texts/health-texts.ts';
-import { query } from '../../unit/dashboard/fake-cluster.ts';
+import { query } from '../../tools/support/dashboard/fake-cluster.ts';
 import { type Cluster, simulate } from './cluster.ts';
 
 const MINUTE_MS = 60_000;

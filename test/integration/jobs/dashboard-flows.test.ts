@@ -10,7 +10,7 @@ import { groupNow } from '../../../src/dashboard/diagnosis/group-state.ts';
 import { type Sources, sourcesOf } from '../../../src/dashboard/sources.ts';
 import { NonRetryableError } from '../../../src/index.ts';
 import { Op } from '../../../src/protocol/operations.ts';
-import { intercepted, query } from '../../unit/dashboard/fake-cluster.ts';
+import { intercepted, query } from '../../tools/support/dashboard/fake-cluster.ts';
 import { type Cluster, simulate } from './cluster.ts';
 
 const HOUR_MS = 3_600_000;

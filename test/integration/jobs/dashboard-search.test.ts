@@ -5,7 +5,7 @@ import { messagePage, messagesPage } from '../../../src/dashboard/answers/messag
 import type { MessageRow } from '../../../src/dashboard/api/messages.ts';
 import { clusterOf } from '../../../src/dashboard/cluster.ts';
 import { sourcesOf } from '../../../src/dashboard/sources.ts';
-import { query } from '../../unit/dashboard/fake-cluster.ts';
+import { query } from '../../tools/support/dashboard/fake-cluster.ts';
 import { type Cluster, simulate } from './cluster.ts';
 
 const DAY_MS = 24 * 3_600_000;

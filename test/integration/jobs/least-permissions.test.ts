@@ -6,7 +6,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { LocalCluster } from '../../../src/cli/local/local-cluster.ts';
 import { LedgerClient } from '../../../src/index.ts';
 import { Op } from '../../../src/protocol/operations.ts';
-import { cli, type Ran } from '../../unit/cli/run.ts';
+import { cli, type Ran } from '../../tools/support/cli/run.ts';
 
 const PASSWORD = 'a password for all';
 const PERMISSIONS = {

@@ -5,7 +5,7 @@ import { messagePage, messagesPage } from '../../../src/dashboard/answers/messag
 import { clusterOf } from '../../../src/dashboard/cluster.ts';
 import { type Sources, sourcesOf } from '../../../src/dashboard/sources.ts';
 import { type DeadLetter, NonRetryableError } from '../../../src/index.ts';
-import { query } from '../../unit/dashboard/fake-cluster.ts';
+import { query } from '../../tools/support/dashboard/fake-cluster.ts';
 import { type Cluster, simulate } from './cluster.ts';
 
 const dashboardOf = ({ options }: Cluster): Sources => sourcesOf(clusterOf(openCore(options, 'dashboard'), []));

@@ -7,8 +7,8 @@ import { clusterOf } from '../../../src/dashboard/cluster.ts';
 import { sourcesOf } from '../../../src/dashboard/sources.ts';
 import type { GroupSettings, LedgerClient } from '../../../src/index.ts';
 import { testJob } from '../../../src/testing/test-job.ts';
+import { query } from '../../tools/support/dashboard/fake-cluster.ts';
 import { HttpWorker, SocketlessHttp } from '../../tools/support/http-jobs.ts';
-import { query } from '../../unit/dashboard/fake-cluster.ts';
 import { type Cluster, simulate } from './cluster.ts';
 
 const MINUTE_MS = 60_000;

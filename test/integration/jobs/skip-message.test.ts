@@ -9,7 +9,7 @@ import { sourcesOf } from '../../../src/dashboard/sources.ts';
 import { explainedHealth } from '../../../src/dashboard/texts/health-texts.ts';
 import type { ConsumeContext, LedgerClient, ReceivedMessage } from '../../../src/index.ts';
 import { Op } from '../../../src/protocol/operations.ts';
-import { query } from '../../unit/dashboard/fake-cluster.ts';
+import { query } from '../../tools/support/dashboard/fake-cluster.ts';
 import { type Cluster, simulate } from './cluster.ts';
 
 const QUEUE = { topic: 'orders', brokerName: 'a', queueId: 0 };

@@ -9,7 +9,6 @@ import type { Log, LogBoundary, VerifiedRun } from '../../../src/log/types.ts';
 import type { GroupMeta } from '../../../src/raft/types.ts';
 import { verifyChain } from '../../../src/replica/repair/verify-chain.ts';
 import type { StateMachine } from '../../../src/replica/types.ts';
-import { MemoryDisk } from '../../tools/support/memory-disk.ts';
 import {
   append,
   appendDurable,
@@ -21,7 +20,8 @@ import {
   newDisk,
   openLog,
   SMALL_SEGMENT_BYTES,
-} from '../../unit/log/support.ts';
+} from '../../tools/support/log/support.ts';
+import { MemoryDisk } from '../../tools/support/memory-disk.ts';
 
 const chainOf = (log: Log) =>
   verifyChain(log, { digest: () => 0 } as StateMachine, () => 0, { fromIndex: 1, toIndex: log.lastIndex });

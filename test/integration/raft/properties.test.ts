@@ -1,7 +1,13 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { Membership, Message, ReplicaId } from '../../../src/raft/types.ts';
-import { configOf, lastIndexOf, Replica, type SnapshotPayload, type TaggedGroup } from '../../unit/raft/harness.ts';
+import {
+  configOf,
+  lastIndexOf,
+  Replica,
+  type SnapshotPayload,
+  type TaggedGroup,
+} from '../../tools/support/raft/harness.ts';
 
 interface Flying {
   readonly message: Message;

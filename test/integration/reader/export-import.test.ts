@@ -7,7 +7,7 @@ import {
   type Placed,
   parseLine,
 } from '../../../src/cli/messages/message-line.ts';
-import { cli } from '../../unit/cli/run.ts';
+import { cli } from '../../tools/support/cli/run.ts';
 import { dense, until } from '../e2e/test-cluster.ts';
 import { linesIn, SecureBroker } from './secure-broker.ts';
 

@@ -4,7 +4,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import { History } from '../../../src/archive/history.ts';
 import { Archiver } from '../../../src/archive/upload/archiver.ts';
 import { openArchive } from '../../../src/cli/input/archive-flags.ts';
-import type { Ran } from '../../unit/cli/run.ts';
+import type { Ran } from '../../tools/support/cli/run.ts';
 import { linesIn, SecureBroker } from './secure-broker.ts';
 
 const SLOW = { timeout: 120_000 };

@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { freeBasePort } from '../../../src/cli/local/local-ports.ts';
 import { offlineState } from '../../../src/reader/offline-state.ts';
-import { cli, type Ran } from '../../unit/cli/run.ts';
-import { OneBroker } from '../../unit/server/one-broker.ts';
+import { cli, type Ran } from '../../tools/support/cli/run.ts';
+import { OneBroker } from '../../tools/support/server/one-broker.ts';
 
 const LONG = { timeout: 60_000 };
 const DEFINITIONS = JSON.stringify({ topics: [{ name: 'mails', queues: 1 }] });

@@ -7,7 +7,7 @@ import { ImportInput } from '../../../src/cli/messages/import-input.ts';
 import { ImportRecord } from '../../../src/cli/messages/import-record.ts';
 import { type Imported, importMessages, planImport } from '../../../src/cli/messages/importer.ts';
 import type { Progress } from '../../../src/cli/output/output.ts';
-import { cli, type Ran } from '../../unit/cli/run.ts';
+import { cli, type Ran } from '../../tools/support/cli/run.ts';
 import { dense, TestCluster } from '../e2e/test-cluster.ts';
 
 const SLOW = { timeout: 180_000 };

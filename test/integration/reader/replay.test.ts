@@ -5,8 +5,8 @@ import { openArchive } from '../../../src/cli/input/archive-flags.ts';
 import type { MessageLine } from '../../../src/cli/messages/message-line.ts';
 import { NodeDisk } from '../../../src/io/node/disk.ts';
 import { DirectorySource } from '../../../src/reader/directory-source.ts';
-import type { Ran } from '../../unit/cli/run.ts';
-import { archiveOf } from '../../unit/reader/archive-of.ts';
+import type { Ran } from '../../tools/support/cli/run.ts';
+import { archiveOf } from '../../tools/support/reader/archive-of.ts';
 import { dense } from '../e2e/test-cluster.ts';
 import { SecureBroker } from './secure-broker.ts';
 

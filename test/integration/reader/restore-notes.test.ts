@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/admin/settings/state/feature-level.ts';
 import { NodeDisk } from '../../../src/io/node/disk.ts';
-import { cli, type Ran } from '../../unit/cli/run.ts';
+import { cli, type Ran } from '../../tools/support/cli/run.ts';
 import { SecureBroker } from './secure-broker.ts';
 
 const MIB = 1024 * 1024;

@@ -6,8 +6,8 @@ import type { Context } from '../../../src/cli/context.ts';
 import type { MessageLine } from '../../../src/cli/messages/message-line.ts';
 import { LedgerClient } from '../../../src/index.ts';
 import { authority } from '../../tools/support/certificates.ts';
-import { cli, type Ran } from '../../unit/cli/run.ts';
-import { OneBroker } from '../../unit/server/one-broker.ts';
+import { cli, type Ran } from '../../tools/support/cli/run.ts';
+import { OneBroker } from '../../tools/support/server/one-broker.ts';
 
 const PASSWORD = 'top secret';
 

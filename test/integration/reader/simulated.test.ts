@@ -22,9 +22,9 @@ import type { GroupLog } from '../../sim/final-log.ts';
 import { Prng } from '../../sim/prng.ts';
 import { RING, recordsOn } from '../../sim/ring-rot.ts';
 import { runSeed } from '../../sim/world.ts';
+import { sealed } from '../../tools/support/archive/archived-log.ts';
 import { MemoryStore } from '../../tools/support/memory-store.ts';
-import { sealed } from '../../unit/archive/archived-log.ts';
-import { archiveOf } from '../../unit/reader/archive-of.ts';
+import { archiveOf } from '../../tools/support/reader/archive-of.ts';
 
 /** The files of a simulated disk, for reading only. @param flips positions in the log whose bytes are changed */
 function readOnly(disk: SimDisk, flips: readonly number[] = []): Disk {

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { RING_BYTES } from '../../../src/log/recovery/ring.ts';
 import type { SimDisk } from '../../sim/disk.ts';
-import { Group } from '../../unit/replica/loaded-group.ts';
+import { Group } from '../../tools/support/replica/loaded-group.ts';
 
 const LOG = '/data/commitlog';
 const ALL = [1, 2, 3];

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import type { Log } from '../../../src/log/types.ts';
 import type { Server } from '../../../src/server.ts';
 import { seedsOr } from '../../tools/seeds/chosen.ts';
-import { Group } from '../../unit/replica/loaded-group.ts';
+import { Group } from '../../tools/support/replica/loaded-group.ts';
 
 const IDS = [1, 2, 3];
 

@@ -6,7 +6,7 @@ import { encodeBroker } from '../../../src/routing/record-codec.ts';
 import type { HostPort, TopicRecord } from '../../../src/routing/records.ts';
 import { DEAD_RETENTION_MS } from '../../../src/routing/retirement.ts';
 import { seedsOr } from '../../tools/seeds/chosen.ts';
-import { cluster, Node, PORT, percentile, SeededRandom, settle, World } from '../../unit/routing/world.ts';
+import { cluster, Node, PORT, percentile, SeededRandom, settle, World } from '../../tools/support/routing/world.ts';
 
 const sum = (nodes: readonly Node[], count: 'deaths' | 'suspicions' | 'conflicts'): number =>
   nodes.reduce((total, node) => total + node.routing.gossip.counts[count], 0);

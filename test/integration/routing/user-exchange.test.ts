@@ -5,8 +5,15 @@ import { UserExchange, type UserExchangePorts } from '../../../src/routing/user-
 import { seedsOr } from '../../tools/seeds/chosen.ts';
 import { BrokerHarness } from '../../tools/support/fake-broker.ts';
 import { FakeClock } from '../../tools/support/fake-clock.ts';
+import {
+  cluster,
+  type Node,
+  type NodeOptions,
+  SeededRandom,
+  settle,
+  World,
+} from '../../tools/support/routing/world.ts';
 import { recordsOf, userOf } from '../../tools/support/users.ts';
-import { cluster, type Node, type NodeOptions, SeededRandom, settle, World } from '../../unit/routing/world.ts';
 
 const LARGE = userOf('billing', {
   permissions: Array.from({ length: 60 }, (_, i) => ({

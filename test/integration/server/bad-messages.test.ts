@@ -6,7 +6,7 @@ import { ERRORS, errorCodeOf, LedgerError } from '../../../src/protocol/errors.t
 import { Op, type RequestOp, type Requests, type Responses } from '../../../src/protocol/operations.ts';
 import { type BatchMessage, encodeBatch } from '../../../src/protocol/record-batch-encoder.ts';
 import { encodeProperties } from '../../tools/support/encoded-properties.ts';
-import { TestGroup } from '../../unit/server/group.ts';
+import { TestGroup } from '../../tools/support/server/group.ts';
 
 const MIB = 1024 * 1024;
 const TIMEOUT_MS = 10_000;

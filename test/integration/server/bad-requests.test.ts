@@ -5,7 +5,7 @@ import { LedgerClient } from '../../../src/index.ts';
 import type { Listener } from '../../../src/io/net.ts';
 import { createHttpServer } from '../../../src/io/node/http-server.ts';
 import { listenerOf } from '../../../src/io/node/sockets.ts';
-import { OneBroker } from '../../unit/server/one-broker.ts';
+import { OneBroker } from '../../tools/support/server/one-broker.ts';
 
 let broker: OneBroker;
 let dashboard: Listener;

@@ -18,10 +18,10 @@ import { dialStream } from '../../../src/io/node/streams.ts';
 import { encodeRequest } from '../../../src/protocol/frame.ts';
 import { Op, PROTOCOL_VERSION } from '../../../src/protocol/operations.ts';
 import { authority } from '../../tools/support/certificates.ts';
+import { TestClient } from '../../tools/support/gateway/test-client.ts';
+import { TestGroup } from '../../tools/support/server/group.ts';
+import { OneBroker } from '../../tools/support/server/one-broker.ts';
 import { tcpProxy } from '../../tools/support/tcp-proxy.ts';
-import { TestClient } from '../../unit/gateway/rocketmq/remoting/test-client.ts';
-import { TestGroup } from '../../unit/server/group.ts';
-import { OneBroker } from '../../unit/server/one-broker.ts';
 import { drain, numbered, texts, until } from '../e2e/test-cluster.ts';
 
 const HOST = '127.0.0.1';

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { LedgerClient } from '../../../src/index.ts';
-import { TestGroup } from '../../unit/server/group.ts';
+import { TestGroup } from '../../tools/support/server/group.ts';
 
 test('a cluster on IPv6 addresses alone: routes, gossip and links between replicas use them', async () => {
   await using group = await TestGroup.make('info', '::1');

@@ -4,7 +4,7 @@ import { LedgerClient } from '../../../src/client/ledger-client.ts';
 import { resolveConfig } from '../../../src/config.ts';
 import { nodeIo } from '../../../src/io/node/io.ts';
 import { Server } from '../../../src/server/replica-server.ts';
-import { OneBroker } from '../../unit/server/one-broker.ts';
+import { OneBroker } from '../../tools/support/server/one-broker.ts';
 
 test('a replica that starts with many topics opens its client port when all of them are in the routes', async () => {
   const topics = Array.from({ length: 600 }, (_, i) => `t${i}`);

@@ -6,7 +6,7 @@ import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/admin/settings/state/f
 import { freeBasePort } from '../../../src/cli/local/local-ports.ts';
 import { LocalReplica } from '../../../src/cli/local/local-replica.ts';
 import { LedgerClient, type ReceivedMessage } from '../../../src/index.ts';
-import { cli } from '../../unit/cli/run.ts';
+import { cli } from '../../tools/support/cli/run.ts';
 import { dense, drain, texts, until } from '../e2e/test-cluster.ts';
 import { RELEASES, type Release, shiftedClock, unpackData } from './builds.ts';
 import { COMMITTED, MESSAGES, messageOf, QUEUES, queueOf } from './data-content.ts';

@@ -4,7 +4,7 @@ import { expect } from 'vitest';
 import type { TopicState } from '../../../src/broker/admin/topics/state/topics.ts';
 import type { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
 import { type JobHandler, type LedgerClient, SqliteOutcomes } from '../../../src/index.ts';
-import { cli } from '../../unit/cli/run.ts';
+import { cli } from '../../tools/support/cli/run.ts';
 import { drain, texts, until } from '../e2e/test-cluster.ts';
 import type { PinnedBuild } from './builds.ts';
 import { LEVEL_11_TOPICS } from './data-level-11.ts';

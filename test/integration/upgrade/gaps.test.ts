@@ -2,11 +2,11 @@ import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { LedgerClient } from '../../../src/index.ts';
+import { cli } from '../../tools/support/cli/run.ts';
+import { decodeMessages, TestClient } from '../../tools/support/gateway/test-client.ts';
 import { markRead } from '../../tools/support/mark-read.ts';
 import { JOB_COUNT, leaveOldJobs, OLD_JOBS, OLD_QUEUE, OLD_TOPIC, pullAll } from '../../tools/support/old-jobs.ts';
-import { cli } from '../../unit/cli/run.ts';
-import { decodeMessages, TestClient } from '../../unit/gateway/rocketmq/remoting/test-client.ts';
-import { OneBroker } from '../../unit/server/one-broker.ts';
+import { OneBroker } from '../../tools/support/server/one-broker.ts';
 import { until } from '../e2e/test-cluster.ts';
 import { clientOf, NINTH_RELEASE, unpackBuild } from './builds.ts';
 

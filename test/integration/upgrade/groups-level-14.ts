@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process';
 import { expect } from 'vitest';
 import type { LedgerClient } from '../../../src/index.ts';
-import { cli } from '../../unit/cli/run.ts';
+import { cli } from '../../tools/support/cli/run.ts';
 import { drain, until } from '../e2e/test-cluster.ts';
 import { type PinnedBuild, TODAYS_PROGRAM } from './builds.ts';
 import { DELAY_MS, SEALED_KEYS } from './groups-content.ts';

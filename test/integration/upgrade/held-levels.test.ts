@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/admin/settings/state/feature-level.ts';
 import { LedgerClient } from '../../../src/index.ts';
 import type { LogReport } from '../../../src/reader/inspect.ts';
-import { cli } from '../../unit/cli/run.ts';
+import { cli } from '../../tools/support/cli/run.ts';
 import { drain, texts, until } from '../e2e/test-cluster.ts';
 import { shiftedClock, TODAYS_PROGRAM } from './builds.ts';
 import {

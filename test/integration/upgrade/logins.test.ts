@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, test } from 'vitest';
 import { type ClientOptions, LedgerClient } from '../../../src/index.ts';
-import { OneBroker } from '../../unit/server/one-broker.ts';
+import { OneBroker } from '../../tools/support/server/one-broker.ts';
 import { buildsForTests, clientOf, EIGHTH_RELEASE, FOURTH_RELEASE, NINTH_RELEASE } from './builds.ts';
 import { OneReplica } from './one-replica.ts';
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { LedgerClient } from '../../../src/index.ts';
-import { cli } from '../../unit/cli/run.ts';
+import { cli } from '../../tools/support/cli/run.ts';
 import { buildsForTests, EIGHTH_RELEASE, NINTH_RELEASE, TODAYS_PROGRAM } from './builds.ts';
 import { OneReplica } from './one-replica.ts';
 

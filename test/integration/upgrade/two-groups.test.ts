@@ -7,7 +7,7 @@ import { LedgerClient, type PopConsumer, type PoppedMessage } from '../../../src
 import { NodeDisk } from '../../../src/io/node/disk.ts';
 import { IndexFiles } from '../../../src/log/indexes/index-files.ts';
 import type { LogReport } from '../../../src/reader/inspect.ts';
-import { cli } from '../../unit/cli/run.ts';
+import { cli } from '../../tools/support/cli/run.ts';
 import { dense, drain, texts, until } from '../e2e/test-cluster.ts';
 import { RELEASES, shiftedClock, TODAYS_PROGRAM } from './builds.ts';
 import {

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { freeBasePort, PORT_STRIDE } from '../../../src/cli/local/local-ports.ts';
 import { LocalReplica } from '../../../src/cli/local/local-replica.ts';
-import { cli, type Ran } from '../../unit/cli/run.ts';
+import { cli, type Ran } from '../../tools/support/cli/run.ts';
 import { until } from '../e2e/test-cluster.ts';
 
 const HOST = '127.0.0.1';

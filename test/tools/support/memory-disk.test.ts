@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { newDisk } from '../../unit/log/support.ts';
+import { newDisk } from './log/support.ts';
 
 test('a power failure does not bring older unsynced bytes back over a durable write', async () => {
   const { disk } = newDisk();

@@ -20,9 +20,9 @@ import {
 } from '../../../src/protocol/record-batch.ts';
 import { BatchReader } from '../../../src/protocol/record-batch-reader.ts';
 import { SendAckWriter } from '../../../src/protocol/send-acks.ts';
-import { RESPONSES } from '../../unit/protocol/samples.ts';
 import { ManualClock } from './manual-clock.ts';
 import { MemoryNet } from './memory-net.ts';
+import { RESPONSES } from './protocol/samples.ts';
 
 /**
  * How a script handles a batch: reject it with an error, ignore it, store it without a response, or (null) store it

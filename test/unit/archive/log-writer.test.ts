@@ -4,7 +4,7 @@ import type { BrokerConfig } from '../../../src/config.ts';
 import type { Io } from '../../../src/io/io.ts';
 import { verifyGroup } from '../../../src/log/group-codec.ts';
 import type { CheckedGroup, ClosedGroup } from '../../../src/log/types.ts';
-import { append, newDisk, openLog } from '../log/support.ts';
+import { append, newDisk, openLog } from '../../tools/support/log/support.ts';
 
 const segmentBytes = 256 * 1024;
 

@@ -10,8 +10,8 @@ import { planRestore } from '../../../src/archive/restore/plan.ts';
 import { restorePoints, surveyOf } from '../../../src/archive/restore-points.ts';
 import { verifyHistory } from '../../../src/archive/verify.ts';
 import type { LogBoundary } from '../../../src/log/types.ts';
+import { ArchivedLog, KEY, PLACE, SEGMENT_BYTES, sealed } from '../../tools/support/archive/archived-log.ts';
 import { MemoryStore } from '../../tools/support/memory-store.ts';
-import { ArchivedLog, KEY, PLACE, SEGMENT_BYTES, sealed } from './archived-log.ts';
 
 /** The indexes that were read, followed by the error's message if there was one. */
 async function read(

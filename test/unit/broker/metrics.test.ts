@@ -1,9 +1,9 @@
 import { describe, expect, test, vi } from 'vitest';
 import type { QueueState } from '../../../src/broker/admin/topics/state/topics.ts';
 import { bucketOf } from '../../../src/broker/sending/delay/state/timer-wheel.ts';
+import { TimerHarness } from '../../tools/support/broker/timer-harness.ts';
 import { BrokerHarness, makeBatch } from '../../tools/support/fake-broker.ts';
 import { TransactionBroker } from '../../tools/support/transaction-broker.ts';
-import { TimerHarness } from './sending/delay/timer-harness.ts';
 
 const SEGMENT = 64 * 1024;
 const DAY = 86_400_000;

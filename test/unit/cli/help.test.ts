@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { EVERYDAY } from '../../../src/cli/help.ts';
-import { cli } from './run.ts';
+import { cli } from '../../tools/support/cli/run.ts';
 
 test('the help begins with the everyday tasks, and fits a terminal', async () => {
   const lines = (await cli(['--help'])).stdout.split('\n');

@@ -5,7 +5,7 @@ import type { DeletePreview, ReplayResult, ResetPreview, ResetResult } from '../
 import { type Sources, sourcesOf } from '../../../src/dashboard/sources.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import { Op } from '../../../src/protocol/operations.ts';
-import { FakeCluster, intercepted, replica } from './fake-cluster.ts';
+import { FakeCluster, intercepted, replica } from '../../tools/support/dashboard/fake-cluster.ts';
 
 let cluster: FakeCluster;
 let sources: Sources;

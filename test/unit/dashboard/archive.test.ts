@@ -4,7 +4,7 @@ import type { BrokerGroupSummary } from '../../../src/dashboard/api/overview.ts'
 import { archiveProblems, withArchiveLag } from '../../../src/dashboard/readings/archive.ts';
 import type { RaftStatus } from '../../../src/protocol/operations/replicas.ts';
 import { Op } from '../../../src/protocol/operations.ts';
-import { RESPONSES } from '../protocol/samples.ts';
+import { RESPONSES } from '../../tools/support/protocol/samples.ts';
 
 function leader(brokerName: string, more: Partial<RaftStatus>): ReplicaView {
   return {

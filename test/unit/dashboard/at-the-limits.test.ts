@@ -7,7 +7,7 @@ import { Refusal } from '../../../src/dashboard/refusal.ts';
 import { type Sources, sourcesOf } from '../../../src/dashboard/sources.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import { Op } from '../../../src/protocol/operations.ts';
-import { FakeCluster, intercepted, query } from './fake-cluster.ts';
+import { FakeCluster, intercepted, query } from '../../tools/support/dashboard/fake-cluster.ts';
 
 const QUEUES = StateLimits.maxQueuesPerTopic;
 const TOPICS = StateLimits.maxTopics;

@@ -4,7 +4,7 @@ import type { Interceptor } from '../../../src/client/admin/group-port.ts';
 import { busyKeyCause, keysOfFairTopics } from '../../../src/dashboard/diagnosis/busiest-keys.ts';
 import { sourcesOf } from '../../../src/dashboard/sources.ts';
 import { Op } from '../../../src/protocol/operations.ts';
-import { FakeCluster, intercepted } from './fake-cluster.ts';
+import { FakeCluster, intercepted } from '../../tools/support/dashboard/fake-cluster.ts';
 
 const LISTED = {
   key: 'ann@example.com',

@@ -10,9 +10,9 @@ import type { PopRequest, PopResponse } from '../../../src/protocol/operations/p
 import type { HalfDescription } from '../../../src/protocol/operations/transactions.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { tagHash } from '../../../src/protocol/tag-hash.ts';
+import { FakeCluster, intercepted, query, replica } from '../../tools/support/dashboard/fake-cluster.ts';
 import { type BrokerHarness, makeBatch } from '../../tools/support/fake-broker.ts';
 import type { FakeSession } from '../../tools/support/fake-session.ts';
-import { FakeCluster, intercepted, query, replica } from './fake-cluster.ts';
 
 let cluster: FakeCluster;
 let broker: BrokerHarness;

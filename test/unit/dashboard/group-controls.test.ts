@@ -7,7 +7,7 @@ import { sourcesOf } from '../../../src/dashboard/sources.ts';
 import { delaysMsOf, durationMsOf, rateOf } from '../../../src/dashboard/texts/control-input.ts';
 import { controlsCause, delaysText, rateText } from '../../../src/dashboard/texts/control-texts.ts';
 import { Op } from '../../../src/protocol/operations.ts';
-import { FakeCluster } from './fake-cluster.ts';
+import { FakeCluster } from '../../tools/support/dashboard/fake-cluster.ts';
 
 /** Two broker groups, and a group with a backlog. */
 async function behind() {

@@ -6,7 +6,7 @@ import { sourcesOf } from '../../../src/dashboard/sources.ts';
 import { checkToken } from '../../../src/dashboard/start.ts';
 import type { Listener } from '../../../src/io/net.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
-import { FakeCluster } from './fake-cluster.ts';
+import { FakeCluster } from '../../tools/support/dashboard/fake-cluster.ts';
 
 const BROWSER = { 'user-agent': 'Mozilla/5.0 (X11; Linux x86_64) Chrome/143' };
 const TOKEN = { authorization: 'Bearer secret' };

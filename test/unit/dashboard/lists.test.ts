@@ -12,9 +12,9 @@ import { History, trendIn } from '../../../src/dashboard/readings/history.ts';
 import { rowsOf } from '../../../src/dashboard/rows.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import { Op } from '../../../src/protocol/operations.ts';
+import { query } from '../../tools/support/dashboard/fake-cluster.ts';
 import { FakeClock } from '../../tools/support/fake-clock.ts';
 import { fakePort } from '../../tools/support/fake-port.ts';
-import { query } from './fake-cluster.ts';
 
 const SORTS = { age: 'desc', name: 'asc' } as const;
 const PEOPLE = [

@@ -2,8 +2,8 @@ import { expect, test } from 'vitest';
 import { jobsNamed } from '../../../src/dashboard/search/named-jobs.ts';
 import { sourcesOf } from '../../../src/dashboard/sources.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
+import { FakeCluster } from '../../tools/support/dashboard/fake-cluster.ts';
 import { fakePort } from '../../tools/support/fake-port.ts';
-import { FakeCluster } from './fake-cluster.ts';
 
 test.each([
   ['BAD_REQUEST', undefined],

@@ -10,8 +10,8 @@ import { causeWithCommand } from '../../../src/dashboard/texts/health-texts.ts';
 import { HISTORY_STEP_MS } from '../../../src/protocol/operations/history.ts';
 import type { PopRequest, PopResponse } from '../../../src/protocol/operations/pops.ts';
 import { Op } from '../../../src/protocol/operations.ts';
+import { FakeCluster, query } from '../../tools/support/dashboard/fake-cluster.ts';
 import type { FakeSession } from '../../tools/support/fake-session.ts';
-import { FakeCluster, query } from './fake-cluster.ts';
 
 const NAMES = ['a', 'b'];
 let cluster: FakeCluster;

@@ -11,7 +11,7 @@ import type { TopicsPage } from '../../../src/dashboard/api/topics.ts';
 import { sendProblems } from '../../../src/dashboard/diagnosis/problems.ts';
 import { type Sources, sourcesOf } from '../../../src/dashboard/sources.ts';
 import { Op } from '../../../src/protocol/operations.ts';
-import { FakeCluster, intercepted, query, replica } from './fake-cluster.ts';
+import { FakeCluster, intercepted, query, replica } from '../../tools/support/dashboard/fake-cluster.ts';
 
 let cluster: FakeCluster;
 let sources: Sources;

@@ -6,7 +6,7 @@ import { topicPage, topicsPage } from '../../../src/dashboard/answers/topics.ts'
 import { type Sources, sourcesOf } from '../../../src/dashboard/sources.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import { Op } from '../../../src/protocol/operations.ts';
-import { FakeCluster, intercepted, query } from './fake-cluster.ts';
+import { FakeCluster, intercepted, query } from '../../tools/support/dashboard/fake-cluster.ts';
 
 const ORDERS = { topic: 'orders' };
 

@@ -3,9 +3,9 @@ import type { PageRequest } from '../../../src/dashboard/http/exchange.ts';
 import { Sessions } from '../../../src/dashboard/logins/sessions.ts';
 import { sourcesOf } from '../../../src/dashboard/sources.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
+import { FakeCluster } from '../../tools/support/dashboard/fake-cluster.ts';
 import { ManualClock } from '../../tools/support/manual-clock.ts';
 import { SeededRandom } from '../../tools/support/scripted-broker.ts';
-import { FakeCluster } from './fake-cluster.ts';
 
 const MINUTE_MS = 60_000;
 let clock: ManualClock;

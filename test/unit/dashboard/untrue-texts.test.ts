@@ -17,7 +17,7 @@ import { ageLabel, groupProblem } from '../../../src/dashboard/texts/group-probl
 import { changedQueuesText, listedMoves } from '../../../src/dashboard/texts/reset-texts.ts';
 import type { HistoryResponse } from '../../../src/protocol/operations/history.ts';
 import { Op } from '../../../src/protocol/operations.ts';
-import { FakeCluster, intercepted, query } from './fake-cluster.ts';
+import { FakeCluster, intercepted, query } from '../../tools/support/dashboard/fake-cluster.ts';
 
 const BILLING = { group: 'billing', topic: 'orders' };
 

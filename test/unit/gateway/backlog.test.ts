@@ -10,7 +10,7 @@ import { decodeBrokerFrame, encodeRequest } from '../../../src/protocol/frame.ts
 import { Op } from '../../../src/protocol/operations.ts';
 import { countingScheduler } from '../../tools/support/counting-scheduler.ts';
 import { BrokerHarness } from '../../tools/support/fake-broker.ts';
-import { FakeClock, type FakeConnection, FakeNet } from './fake-world.ts';
+import { FakeClock, type FakeConnection, FakeNet } from '../../tools/support/gateway/fake-world.ts';
 
 const range = (count: number, from = 0): number[] => Array.from({ length: count }, (_, i) => from + i);
 const REQUESTS_PER_TURN = 8;

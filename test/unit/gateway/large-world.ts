@@ -7,7 +7,7 @@ import type { Assignment } from '../../../src/protocol/operations/groups.ts';
 import { Op, PushKind, type RequestOp, type Requests } from '../../../src/protocol/operations.ts';
 import { countingScheduler } from '../../tools/support/counting-scheduler.ts';
 import { BrokerHarness } from '../../tools/support/fake-broker.ts';
-import { FakeClock, FakeNet } from './fake-world.ts';
+import { FakeClock, FakeNet } from '../../tools/support/gateway/fake-world.ts';
 
 export const QUEUES = 12_000;
 export const JOIN = { group: 'g', member: 'm', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 10_000 } as const;

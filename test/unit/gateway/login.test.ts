@@ -16,7 +16,7 @@ import { ERRORS } from '../../../src/protocol/errors.ts';
 import { type BrokerFrame, decodeBrokerFrame, encodeRequest } from '../../../src/protocol/frame.ts';
 import { Op, PushKind, type RequestOp } from '../../../src/protocol/operations.ts';
 import { countingScheduler } from '../../tools/support/counting-scheduler.ts';
-import { FakeClock, type FakeConnection, FakeNet } from './fake-world.ts';
+import { FakeClock, type FakeConnection, FakeNet } from '../../tools/support/gateway/fake-world.ts';
 
 const GREETING: BrokerHello = { clusterId: 'x', brokerName: 'a', replicaId: 1, maxBatchBytes: 1_000 };
 const HELLO = { minVersion: 1, maxVersion: 1, clientId: 'c', namespace: '', zone: '', agent: 'test' };

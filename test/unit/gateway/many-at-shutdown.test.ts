@@ -8,7 +8,7 @@ import { NativeGateway } from '../../../src/gateway/native.ts';
 import { decodeBrokerFrame, encodeRequest } from '../../../src/protocol/frame.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { countingScheduler } from '../../tools/support/counting-scheduler.ts';
-import { FakeClock, type FakeConnection, FakeNet } from './fake-world.ts';
+import { FakeClock, type FakeConnection, FakeNet } from '../../tools/support/gateway/fake-world.ts';
 
 const CLIENTS = 200;
 const HELLO = { minVersion: 1, maxVersion: 1, clientId: 'c', namespace: '', zone: '', agent: '' };

@@ -11,7 +11,7 @@ import { type BrokerFrame, decodeBrokerFrame, encodeFrame, encodeRequest } from 
 import { Op, PushKind, type RequestBody, type RequestOp } from '../../../src/protocol/operations.ts';
 import { forEachSendAck } from '../../../src/protocol/send-acks.ts';
 import { countingScheduler } from '../../tools/support/counting-scheduler.ts';
-import { FakeClock, type FakeConnection, FakeNet } from './fake-world.ts';
+import { FakeClock, type FakeConnection, FakeNet } from '../../tools/support/gateway/fake-world.ts';
 
 const HELLO: RequestBody<'hello'> = {
   minVersion: 1,

@@ -9,7 +9,7 @@ import {
 } from '../../../src/protocol/frame.ts';
 import { isSend, Op, PushKind, type RequestOp } from '../../../src/protocol/operations.ts';
 import { forEachSendAck, SendAckWriter } from '../../../src/protocol/send-acks.ts';
-import { PUSHES, REQUESTS, RESPONSES } from '../protocol/samples.ts';
+import { PUSHES, REQUESTS, RESPONSES } from '../../tools/support/protocol/samples.ts';
 import { golden, PINNED_LEVELS } from './golden.ts';
 import { LATER_FIELDS } from './later-fields.ts';
 import { withoutRetired } from './retired-fields.ts';

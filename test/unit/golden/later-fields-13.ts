@@ -1,5 +1,5 @@
 import { Op, type Requests, type Responses } from '../../../src/protocol/operations.ts';
-import { REQUESTS, RESPONSES } from '../protocol/samples.ts';
+import { REQUESTS, RESPONSES } from '../../tools/support/protocol/samples.ts';
 import { retired } from './retired-fields.ts';
 
 const diagnosis = RESPONSES[Op.diagnose];

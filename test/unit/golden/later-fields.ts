@@ -1,5 +1,5 @@
 import { Op, type Requests, type Responses } from '../../../src/protocol/operations.ts';
-import { REQUESTS, RESPONSES } from '../protocol/samples.ts';
+import { REQUESTS, RESPONSES } from '../../tools/support/protocol/samples.ts';
 import { LEVEL_12_FIELDS } from './later-fields-12.ts';
 import { LEVEL_13_FIELDS } from './later-fields-13.ts';
 import { LEVEL_14_FIELDS } from './later-fields-14.ts';

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { forEachEntry, newEntryView, readGroupHeader, verifyGroup } from '../../../src/log/group-codec.ts';
 import { BLOCK_BYTES } from '../../../src/log/layout.ts';
-import { append, bodyOf, newDisk, openLog } from './support.ts';
+import { append, bodyOf, newDisk, openLog } from '../../tools/support/log/support.ts';
 
 async function goldenGroup(): Promise<Uint8Array> {
   const { log } = await openLog(newDisk());

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { appendDurable, newDisk, openLog } from './support.ts';
+import { appendDurable, newDisk, openLog } from '../../tools/support/log/support.ts';
 
 test('a follower that catches up in small steps makes the leader read each byte once', async () => {
   const opened = await openLog(newDisk());

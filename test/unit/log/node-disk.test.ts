@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { NodeDisk } from '../../../src/io/node/disk.ts';
-import { appendDurable, DIRECTORY, entriesOf, LeapingClock, openLog } from './support.ts';
+import { appendDurable, DIRECTORY, entriesOf, LeapingClock, openLog } from '../../tools/support/log/support.ts';
 
 test('CommitLog on a real file system: written, left without a close, recovered, truncated, recovered', async () => {
   const root = mkdtempSync(join(tmpdir(), 'ledgermq-log-'));

@@ -8,7 +8,7 @@ import { decodeSnapshotHeader, encodeSnapshotHeader } from '../../../src/log/met
 import { checkSegmentHeader, encodeSegmentHeader } from '../../../src/log/segments/segment.ts';
 import { pack } from '../../../src/protocol/msgpack.ts';
 import { decodeMembership } from '../../../src/replica/membership/membership.ts';
-import { newDisk } from './support.ts';
+import { newDisk } from '../../tools/support/log/support.ts';
 
 const VERSION_AT = 4;
 

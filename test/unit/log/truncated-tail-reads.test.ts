@@ -10,7 +10,7 @@
  */
 import { expect, test } from 'vitest';
 import type { EntryView } from '../../../src/log/types.ts';
-import { append, appendDurable, newDisk, openLog } from '../log/support.ts';
+import { append, appendDurable, newDisk, openLog } from '../../tools/support/log/support.ts';
 
 test('a truncated tail that is not zeroed yet is not read in place of what follows', async () => {
   const world = newDisk();

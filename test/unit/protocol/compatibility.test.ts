@@ -3,7 +3,7 @@ import { pack, unpack } from '../../../src/protocol/msgpack.ts';
 import { isSend, OPERATIONS, Op, PUSHES as PUSH_CODECS, PushKind } from '../../../src/protocol/operations.ts';
 import { PeerFrameType, PeerFrameWriter } from '../../../src/protocol/peer-frame.ts';
 import { encodeControl, PeerChannel } from '../../../src/protocol/peer-frame-handshake.ts';
-import { PUSHES, REQUESTS, RESPONSES } from './samples.ts';
+import { PUSHES, REQUESTS, RESPONSES } from '../../tools/support/protocol/samples.ts';
 
 /** Fields of any type that a newer release may add to the body and to every map in it. */
 const LATER = { later: [1, { more: 'x' }], laterStill: null };

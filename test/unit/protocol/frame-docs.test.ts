@@ -11,7 +11,7 @@ import {
 import { isSend, Op, operationOf, PushKind, type RequestOp } from '../../../src/protocol/operations.ts';
 import { SendAckWriter } from '../../../src/protocol/send-acks.ts';
 import { BrokerHarness } from '../../tools/support/fake-broker.ts';
-import { REQUESTS } from './samples.ts';
+import { REQUESTS } from '../../tools/support/protocol/samples.ts';
 
 const OPERATIONS = join(import.meta.dirname, '../../../src/protocol/operations');
 const page = readFileSync(join(import.meta.dirname, '../../../docs/internals/protocol.md'), 'utf8');

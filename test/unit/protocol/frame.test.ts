@@ -16,7 +16,7 @@ import { unpack } from '../../../src/protocol/msgpack.ts';
 import { isSend, Op, PushKind, type Requests } from '../../../src/protocol/operations.ts';
 import { referencesBytes } from '../../../src/protocol/pull-references.ts';
 import { forEachSendAck, SendAckWriter } from '../../../src/protocol/send-acks.ts';
-import { assignment, REQUESTS, RESPONSES } from './samples.ts';
+import { assignment, REQUESTS, RESPONSES } from '../../tools/support/protocol/samples.ts';
 
 const ALL_OPS = Object.keys(REQUESTS).map(Number) as (keyof Requests)[];
 const rawOf = (op: number): Uint8Array => (isSend(op) || op === Op.pull ? Uint8Array.of(1, 2, 3) : new Uint8Array(0));

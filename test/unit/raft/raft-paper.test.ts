@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { MAX_PENDING_READS } from '../../../src/raft/read-index.ts';
 import type { Message } from '../../../src/raft/types.ts';
-import { BLOCK } from './harness.ts';
+import { BLOCK } from '../../tools/support/raft/harness.ts';
 import { cluster, inFlight, led } from './led-scenario.ts';
 import { Scenario } from './scenario.ts';
 

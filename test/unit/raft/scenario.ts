@@ -1,5 +1,5 @@
 import type { Effects, GroupMeta, Membership, Message, ReplicaId } from '../../../src/raft/types.ts';
-import { configOf, Replica, type SnapshotPayload } from './harness.ts';
+import { configOf, Replica, type SnapshotPayload } from '../../tools/support/raft/harness.ts';
 
 interface Flying {
   readonly message: Message;

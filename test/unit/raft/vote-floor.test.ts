@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { lastIndexOf } from './harness.ts';
+import { lastIndexOf } from '../../tools/support/raft/harness.ts';
 import { inFlight, led } from './led-scenario.ts';
 import { Scenario } from './scenario.ts';
 

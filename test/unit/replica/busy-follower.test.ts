@@ -3,7 +3,7 @@ import { readU32 } from '../../../src/base/bytes.ts';
 import { encodeCommand } from '../../../src/broker/state/commands.ts';
 import type { Replica } from '../../../src/replica/replica.ts';
 import { EntryType } from '../../../src/replica/types.ts';
-import { FIRST_VALUE, Group } from './loaded-group.ts';
+import { FIRST_VALUE, Group } from '../../tools/support/replica/loaded-group.ts';
 
 const collected = (replica: Replica): number => replica.commitIndex() - replica.appliedIndex();
 

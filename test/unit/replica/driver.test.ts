@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest';
 import type { AppendResponse } from '../../../src/raft/types.ts';
+import { isGroupWrite } from '../../tools/support/log/support.ts';
 import type { DiskOperation } from '../../tools/support/memory-disk.ts';
-import { isGroupWrite } from '../log/support.ts';
-import { appendOf, driverRig, leaderLog } from './support.ts';
+import { appendOf, driverRig, leaderLog } from '../../tools/support/replica/support.ts';
 
 const acks = (sent: readonly { type: string }[]): AppendResponse[] =>
   sent.filter((one): one is AppendResponse => one.type === 'appendResponse');

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { Group } from './loaded-group.ts';
+import { Group } from '../../tools/support/replica/loaded-group.ts';
 
 test.each([1, 2, 3])('new replicas have a leader in less than half an election timeout (seed %i)', async (seed) => {
   const group = new Group(seed);

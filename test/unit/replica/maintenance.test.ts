@@ -5,7 +5,7 @@ import { Maintenance, type MaintenanceParts } from '../../../src/replica/mainten
 import type { ReplicaPorts } from '../../../src/replica/replica-ports.ts';
 import type { ReplicaRole } from '../../../src/replica/types.ts';
 import { ManualClock } from '../../tools/support/manual-clock.ts';
-import { configOf } from '../raft/harness.ts';
+import { configOf } from '../../tools/support/raft/harness.ts';
 
 /**
  * A follower whose election is a minute away, and whose disk counts as stuck after 600 ms. All times count from its

@@ -3,9 +3,9 @@ import type { ClosedGroup } from '../../../src/log/types.ts';
 import { MAX_GROUPS_IN_FLIGHT, MAX_WAIT_MS, Proposer } from '../../../src/replica/proposer.ts';
 import { EntryType } from '../../../src/replica/types.ts';
 import { countingScheduler } from '../../tools/support/counting-scheduler.ts';
+import { bodyOf } from '../../tools/support/log/support.ts';
 import { ManualClock } from '../../tools/support/manual-clock.ts';
-import { bodyOf } from '../log/support.ts';
-import { leaderLog } from './support.ts';
+import { leaderLog } from '../../tools/support/replica/support.ts';
 
 async function rig() {
   const clock = new ManualClock();

@@ -9,7 +9,7 @@ import { LedgerError } from '../../../src/protocol/errors.ts';
 import type { VerifyChainRequest } from '../../../src/protocol/operations/replicas.ts';
 import { verifyChain } from '../../../src/replica/repair/verify-chain.ts';
 import type { StateMachine } from '../../../src/replica/types.ts';
-import { appendDurable, newDisk, openLog } from '../log/support.ts';
+import { appendDurable, newDisk, openLog } from '../../tools/support/log/support.ts';
 
 const SEGMENT_BYTES = 256 * 1024;
 const ENTRIES = 40;

@@ -6,7 +6,7 @@ import type { Item } from '../../../src/routing/anti-entropy.ts';
 import { type CodecOptions, DatagramCodec, DatagramType, type Opened } from '../../../src/routing/datagram.ts';
 import { fragmentsOf } from '../../../src/routing/fragments.ts';
 import { FIRST_CONFIDENTIAL_KIND, ItemKind } from '../../../src/routing/record-codec.ts';
-import { cluster, type Node, SeededRandom, settle, World } from './world.ts';
+import { cluster, type Node, SeededRandom, settle, World } from '../../tools/support/routing/world.ts';
 
 const SENDER = { brokerName: 'orders-eu', replicaId: 2, generation: 3, version: 7 };
 const TOPIC: Item = { kind: ItemKind.topic, bytes: Buffer.from('a topic') };

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { cluster, Node, PORT, settle, World } from './world.ts';
+import { cluster, Node, PORT, settle, World } from '../../tools/support/routing/world.ts';
 
 const ALARM = 'two replicas under one name';
 const alarmsOf = (node: Node): readonly object[] =>

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { joinMessageId } from '../../../src/protocol/message-id.ts';
 import { DatagramCodec, DatagramType } from '../../../src/routing/datagram.ts';
-import { cluster, type Node, PORT, settle, World } from './world.ts';
+import { cluster, type Node, PORT, settle, World } from '../../tools/support/routing/world.ts';
 
 const jobOf = (low: number, brokerName: string) => ({
   brokerName,

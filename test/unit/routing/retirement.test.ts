@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { DEAD_RETENTION_MS, TOPICS_PER_SWEEP } from '../../../src/routing/retirement.ts';
 import { ORDERS } from '../../tools/support/heard-topics.ts';
-import { cluster, Node, PORT, settle, World } from './world.ts';
+import { cluster, Node, PORT, settle, World } from '../../tools/support/routing/world.ts';
 
 const TOPICS = 2 * TOPICS_PER_SWEEP + 1;
 const NAMES = Array.from({ length: TOPICS }, (_, i) => `t${i}`);

@@ -6,7 +6,7 @@ import timers from 'node:timers/promises';
 import { AdminSession } from '../../../../src/cli/connection/admin-session.ts';
 import { patch, together } from '../../../sim/canaries/canary.ts';
 import { ARCHIVE_KEY } from '../../../sim/store.ts';
-import { cli, type Ran } from '../../../unit/cli/run.ts';
+import { cli, type Ran } from '../../../tools/support/cli/run.ts';
 import type { Stage } from './stage.ts';
 
 /** Runs a command of `ledgermq` against the simulated cluster. `URL` stands for its archive. @returns all its output */

@@ -2,7 +2,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { WALL_EPOCH_MS } from '../../../sim/process.ts';
-import { RULES_FILE } from '../../../unit/k8s/monitoring/rule-files.ts';
+import { RULES_FILE } from '../../../tools/support/k8s/rule-files.ts';
 import { promtool } from '../promtool.ts';
 
 export const SCRAPE_MS = 30_000;

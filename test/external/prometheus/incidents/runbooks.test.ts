@@ -2,8 +2,8 @@
 
 import { expect, test, vi } from 'vitest';
 import { EVENTS } from '../../../../src/metrics/events.ts';
-import { alertsAbout } from '../../../unit/k8s/monitoring/alert-subjects.ts';
-import { alerts, runbookOf } from '../../../unit/k8s/monitoring/rule-files.ts';
+import { alertsAbout } from '../../../tools/support/k8s/alert-subjects.ts';
+import { alerts, runbookOf } from '../../../tools/support/k8s/rule-files.ts';
 import { runCommand } from './commands.ts';
 import type { Fault } from './faults/fault.ts';
 import { OF_REPLICAS } from './faults/replicas.ts';

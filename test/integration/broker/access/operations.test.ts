@@ -8,11 +8,11 @@ import {
   type RequestOp,
   type Requests,
 } from '../../../../src/protocol/operations.ts';
+import { SecuredBroker } from '../../../tools/support/broker/secured.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import type { FakeSession } from '../../../tools/support/fake-session.ts';
+import { REQUESTS } from '../../../tools/support/protocol/samples.ts';
 import { newTopic } from '../../../tools/support/topic-requests.ts';
-import { SecuredBroker } from '../../../unit/broker/admin/access/secured.ts';
-import { REQUESTS } from '../../../unit/protocol/samples.ts';
 
 /**
  * Sets of permissions that suffice for the sample request of each operation; every permission of a set is needed.

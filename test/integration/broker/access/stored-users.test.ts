@@ -16,10 +16,10 @@ import { SCRAM } from '../../../../src/protocol/access/scram.ts';
 import { packUser, type UserRecord } from '../../../../src/protocol/access/user.ts';
 import { isSameUser, winsOver } from '../../../../src/protocol/access/user-versions.ts';
 import { ERRORS } from '../../../../src/protocol/errors.ts';
+import { SecuredBroker } from '../../../tools/support/broker/secured.ts';
 import { BrokerHarness } from '../../../tools/support/fake-broker.ts';
 import { SeededRandom } from '../../../tools/support/scripted-broker.ts';
 import { addLargeUsers, recordsOf, userOf } from '../../../tools/support/users.ts';
-import { SecuredBroker } from '../../../unit/broker/admin/access/secured.ts';
 
 const NAMES = ['a', 'B', 'ab', 'z'];
 /** With characters that JSON escapes, and those of two to four bytes. */

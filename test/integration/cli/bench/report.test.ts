@@ -5,7 +5,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { Report, Row } from '../../../../src/cli/bench/report.ts';
 import { reportText, warningsOf } from '../../../../src/cli/bench/report-text.ts';
 import { Exit } from '../../../../src/cli/context.ts';
-import { cli, type Ran } from '../../../unit/cli/run.ts';
+import { cli, type Ran } from '../../../tools/support/cli/run.ts';
 
 describe('a short report', () => {
   const parent = mkdtempSync(join(tmpdir(), 'ledgermq-report-'));

@@ -3,8 +3,8 @@ import type { ErrorCode } from '../../../../src/protocol/errors.ts';
 import type { VerifyChainResponse } from '../../../../src/protocol/operations/replicas.ts';
 import type { TopicDescription } from '../../../../src/protocol/operations/topics.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
-import { type FakeBrokers, fakeBrokers, raftStatus, type Script } from '../../../unit/cli/fake-brokers.ts';
-import { cli, type Ran } from '../../../unit/cli/run.ts';
+import { type FakeBrokers, fakeBrokers, raftStatus, type Script } from '../../../tools/support/cli/fake-brokers.ts';
+import { cli, type Ran } from '../../../tools/support/cli/run.ts';
 
 const TOPIC: TopicDescription = {
   topic: 'orders',

@@ -13,8 +13,8 @@ import { NodeDisk } from '../../../../src/io/node/disk.ts';
 import { createMeta, LOCK_NAME } from '../../../../src/log/metadata/meta.ts';
 import { explainStart } from '../../../../src/server/process/start-failure.ts';
 import { authority } from '../../../tools/support/certificates.ts';
+import { cli } from '../../../tools/support/cli/run.ts';
 import { tempDisk } from '../../../tools/support/temp-disk.ts';
-import { cli } from '../../../unit/cli/run.ts';
 
 const MAIN = join(import.meta.dirname, '../../../../src/cli/main.ts');
 

@@ -3,8 +3,8 @@ import { setTimeout } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { type JobQueue, LedgerClient } from '../../../../src/index.ts';
 import { startTestBroker, type TestBroker } from '../../../../src/testing.ts';
+import { cli, type Ran } from '../../../tools/support/cli/run.ts';
 import { mostRacesOfOnePromise } from '../../../tools/support/races.ts';
-import { cli, type Ran } from '../../../unit/cli/run.ts';
 
 let broker: TestBroker;
 let client: LedgerClient;

@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import { describe, expect, test } from 'vitest';
-import { cli } from '../../../unit/cli/run.ts';
+import { cli } from '../../../tools/support/cli/run.ts';
 
 describe('ledgermq completion', () => {
   const bash = async (...typed: string[]): Promise<string[]> => {

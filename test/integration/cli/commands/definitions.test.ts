@@ -3,7 +3,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { AdminSession } from '../../../../src/cli/connection/admin-session.ts';
 import { LedgerClient } from '../../../../src/index.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
-import { cli, type Ran } from '../../../unit/cli/run.ts';
+import { cli, type Ran } from '../../../tools/support/cli/run.ts';
 import { TestCluster, until } from '../../e2e/test-cluster.ts';
 import { linesIn, SecureBroker } from '../../reader/secure-broker.ts';
 

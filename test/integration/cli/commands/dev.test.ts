@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { LocalCluster } from '../../../../src/cli/local/local-cluster.ts';
-import { cli } from '../../../unit/cli/run.ts';
+import { cli } from '../../../tools/support/cli/run.ts';
 
 const MAIN = join(import.meta.dirname, '../../../../src/cli/main.ts');
 

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { LedgerClient } from '../../../../src/index.ts';
 import { startTestBroker, type TestBroker } from '../../../../src/testing.ts';
-import { cli, type Ran } from '../../../unit/cli/run.ts';
+import { cli, type Ran } from '../../../tools/support/cli/run.ts';
 
 let broker: TestBroker;
 beforeAll(async () => {

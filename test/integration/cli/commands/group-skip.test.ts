@@ -3,7 +3,7 @@ import { openCore } from '../../../../src/client/open-core.ts';
 import { LedgerClient } from '../../../../src/index.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { startTestBroker, type TestBroker } from '../../../../src/testing.ts';
-import { cli, type Ran } from '../../../unit/cli/run.ts';
+import { cli, type Ran } from '../../../tools/support/cli/run.ts';
 
 let broker: TestBroker;
 let client: LedgerClient;

@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { LedgerClient } from '../../../../src/index.ts';
 import { REASON_NOT_RETAINED } from '../../../../src/protocol/operations/jobs.ts';
-import { cli } from '../../../unit/cli/run.ts';
+import { cli } from '../../../tools/support/cli/run.ts';
 import { TestCluster } from '../../e2e/test-cluster.ts';
 
 const HOUR_MS = 3_600_000;

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { LedgerClient } from '../../../../src/index.ts';
-import { cli, type Ran } from '../../../unit/cli/run.ts';
-import { OneBroker } from '../../../unit/server/one-broker.ts';
+import { cli, type Ran } from '../../../tools/support/cli/run.ts';
+import { OneBroker } from '../../../tools/support/server/one-broker.ts';
 
 let broker: OneBroker;
 let ids: string[];

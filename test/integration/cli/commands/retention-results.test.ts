@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from 'vitest';
-import { cli } from '../../../unit/cli/run.ts';
+import { cli } from '../../../tools/support/cli/run.ts';
 import { TestCluster } from '../../e2e/test-cluster.ts';
 
 test('the retention of results refuses likely mistakes, and shows its default before the first result', async () => {

@@ -1,8 +1,8 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { cli } from '../../../unit/cli/run.ts';
-import { OneBroker } from '../../../unit/server/one-broker.ts';
+import { cli } from '../../../tools/support/cli/run.ts';
+import { OneBroker } from '../../../tools/support/server/one-broker.ts';
 
 const LONG = { timeout: 60_000 };
 

@@ -4,7 +4,7 @@ import { ClientCore } from '../../../../src/client/client-core.ts';
 import { LedgerClient } from '../../../../src/index.ts';
 import { LedgerError } from '../../../../src/protocol/errors.ts';
 import { startTestBroker, type TestBroker } from '../../../../src/testing.ts';
-import { cli, type Ran } from '../../../unit/cli/run.ts';
+import { cli, type Ran } from '../../../tools/support/cli/run.ts';
 import { TestCluster } from '../../e2e/test-cluster.ts';
 import { SecureBroker } from '../../reader/secure-broker.ts';
 

@@ -2,7 +2,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { AdminSession } from '../../../../src/cli/connection/admin-session.ts';
 import { closedIn, planUpdate } from '../../../../src/client/admin/topics/topic-plan.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
-import { cli } from '../../../unit/cli/run.ts';
+import { cli } from '../../../tools/support/cli/run.ts';
 import { TestCluster } from '../../e2e/test-cluster.ts';
 
 test('a stopped group misses nothing in a further broker group, and cluster check names a limit that is missing there', async () => {

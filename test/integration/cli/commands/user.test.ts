@@ -2,8 +2,8 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { startTestBroker, type TestBroker } from '../../../../src/testing.ts';
+import { cli, type Ran } from '../../../tools/support/cli/run.ts';
 import { tempDisk } from '../../../tools/support/temp-disk.ts';
-import { cli, type Ran } from '../../../unit/cli/run.ts';
 
 describe('ledgermq user', () => {
   let broker: TestBroker;

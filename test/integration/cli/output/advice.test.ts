@@ -7,8 +7,8 @@ import { Denials } from '../../../../src/client/connections/login.ts';
 import { LedgerClient } from '../../../../src/index.ts';
 import { LedgerError } from '../../../../src/protocol/errors.ts';
 import { startTestBroker, type TestBroker } from '../../../../src/testing.ts';
+import { cli, type Ran } from '../../../tools/support/cli/run.ts';
 import { tempDisk } from '../../../tools/support/temp-disk.ts';
-import { cli, type Ran } from '../../../unit/cli/run.ts';
 
 describe('a name that does not exist', () => {
   let broker: TestBroker;

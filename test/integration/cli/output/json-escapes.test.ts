@@ -2,8 +2,8 @@ import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { openDashboard } from '../../../../src/cli/commands/open-dashboard.ts';
 import { LedgerClient, NonRetryableError } from '../../../../src/index.ts';
 import { createLogger } from '../../../../src/metrics/logger.ts';
-import { cli } from '../../../unit/cli/run.ts';
-import { OneBroker } from '../../../unit/server/one-broker.ts';
+import { cli } from '../../../tools/support/cli/run.ts';
+import { OneBroker } from '../../../tools/support/server/one-broker.ts';
 
 const TEXT = 'a\u001b\u007f\u0085\\\u009b\u061c\u200e\u200f\u2028\u2029\u202a\u202e\u2066\u2069é';
 

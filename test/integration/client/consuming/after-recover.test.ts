@@ -6,8 +6,8 @@ import { freeBasePort } from '../../../../src/cli/local/local-ports.ts';
 import { LocalReplica } from '../../../../src/cli/local/local-replica.ts';
 import { ResponseCode } from '../../../../src/gateway/rocketmq/remoting/codes.ts';
 import { type DeadLetter, LedgerClient } from '../../../../src/index.ts';
-import { cli } from '../../../unit/cli/run.ts';
-import { decodeMessages, TestClient } from '../../../unit/gateway/rocketmq/remoting/test-client.ts';
+import { cli } from '../../../tools/support/cli/run.ts';
+import { decodeMessages, TestClient } from '../../../tools/support/gateway/test-client.ts';
 import { drain, numbered, until } from '../../e2e/test-cluster.ts';
 
 /** A running broker group of one replica. Its backup is a copy of the data directory. */

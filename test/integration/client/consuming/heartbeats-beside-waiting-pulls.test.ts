@@ -5,7 +5,7 @@
  */
 import { expect, test } from 'vitest';
 import { LedgerClient } from '../../../../src/client/ledger-client.ts';
-import { OneBroker } from '../../../unit/server/one-broker.ts';
+import { OneBroker } from '../../../tools/support/server/one-broker.ts';
 import { until } from '../../e2e/test-cluster.ts';
 
 const LIMIT = 8;

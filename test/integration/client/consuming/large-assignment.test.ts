@@ -12,7 +12,7 @@ import { decodeBrokerFrame, encodePush } from '../../../../src/protocol/frame.ts
 import { MAX_GROUP_CHARACTERS, MAX_TOPIC_CHARACTERS } from '../../../../src/protocol/names.ts';
 import type { Assignment } from '../../../../src/protocol/operations/groups.ts';
 import { PushKind } from '../../../../src/protocol/operations.ts';
-import { OneBroker } from '../../../unit/server/one-broker.ts';
+import { OneBroker } from '../../../tools/support/server/one-broker.ts';
 
 const PATIENCE_MS = 60_000;
 

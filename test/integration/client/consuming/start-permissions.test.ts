@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { LedgerClient } from '../../../../src/index.ts';
-import { OneBroker } from '../../../unit/server/one-broker.ts';
+import { OneBroker } from '../../../tools/support/server/one-broker.ts';
 import { simulate } from '../../jobs/cluster.ts';
 
 const password = 'a password for all';

@@ -5,7 +5,7 @@ import { COMMANDS, createProgram } from '../../../../src/cli/program.ts';
 import { STATES_WITH_LISTS } from '../../../../src/client/admin/listed-texts.ts';
 import { JOURNAL_EVENTS } from '../../../../src/protocol/operations/job-events.ts';
 import { formatTransactionId } from '../../../../src/protocol/transaction-id.ts';
-import { cli } from '../../../unit/cli/run.ts';
+import { cli } from '../../../tools/support/cli/run.ts';
 import { SALES } from '../company.ts';
 import { JOBS, SCHEDULE } from '../payroll.ts';
 import { type Channel, changes, consumes, reads } from '../sweep.ts';

@@ -5,7 +5,7 @@ import { LISTED_STATES } from '../../../../src/protocol/operations/job-lists.ts'
 import { isSend, OPERATIONS, Op, type OperationName, type RequestOp } from '../../../../src/protocol/operations.ts';
 import { Property } from '../../../../src/protocol/properties.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
-import { REQUESTS } from '../../../unit/protocol/samples.ts';
+import { REQUESTS } from '../../../tools/support/protocol/samples.ts';
 import { textOfBatches } from '../markers.ts';
 import { PRODUCER_GROUP, SCHEDULE } from '../payroll.ts';
 import { type Channel, changes, consumes, PUSH, reads } from '../sweep.ts';

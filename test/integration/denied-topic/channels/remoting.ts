@@ -3,7 +3,7 @@ import { RequestCode, type RequestName, ResponseCode } from '../../../../src/gat
 import { commitLogOffsetOf, unqueuedOffsetOf } from '../../../../src/gateway/rocketmq/remoting/commit-log-offset.ts';
 import type { Frame } from '../../../../src/gateway/rocketmq/remoting/frame.ts';
 import { SysFlag } from '../../../../src/gateway/rocketmq/remoting/stored-message.ts';
-import { type TestBody, TestClient, type TestFields } from '../../../unit/gateway/rocketmq/remoting/test-client.ts';
+import { type TestBody, TestClient, type TestFields } from '../../../tools/support/gateway/test-client.ts';
 import { PASSWORD } from '../company.ts';
 import { JOBS, PRODUCER_GROUP } from '../payroll.ts';
 import { type Channel, changes, consumes, PUSH, reads } from '../sweep.ts';

@@ -4,7 +4,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { ClientCore } from '../../../../src/client/client-core.ts';
 import { LedgerClient } from '../../../../src/index.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
-import { OneBroker } from '../../../unit/server/one-broker.ts';
+import { OneBroker } from '../../../tools/support/server/one-broker.ts';
 import { beginUpload, call } from './http.ts';
 
 const credentials = { user: 'admin', password: 'password of the admin' };

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { QUERIES } from '../../../../src/gateway/http-jobs/request-options.ts';
 import { LedgerClient, NonRetryableError, type PoppedMessage } from '../../../../src/index.ts';
-import { OneBroker } from '../../../unit/server/one-broker.ts';
+import { OneBroker } from '../../../tools/support/server/one-broker.ts';
 import { API, beginUpload, call, resolved } from './http.ts';
 
 const NO_JOB = '0'.repeat(32);

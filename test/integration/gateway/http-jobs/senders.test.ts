@@ -2,8 +2,8 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { openDashboard } from '../../../../src/cli/commands/open-dashboard.ts';
 import { bodyStartOf, contentOf } from '../../../../src/dashboard/search/content.ts';
 import { LedgerClient } from '../../../../src/index.ts';
-import { cli } from '../../../unit/cli/run.ts';
-import { OneBroker } from '../../../unit/server/one-broker.ts';
+import { cli } from '../../../tools/support/cli/run.ts';
+import { OneBroker } from '../../../tools/support/server/one-broker.ts';
 import { call } from './http.ts';
 
 let broker: OneBroker;

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { expect, test } from 'vitest';
-import { OneBroker } from '../../../unit/server/one-broker.ts';
+import { OneBroker } from '../../../tools/support/server/one-broker.ts';
 import { beginUpload, call } from './http.ts';
 
 test('a stopping broker closes its port, and serves the connections that it has accepted', async () => {

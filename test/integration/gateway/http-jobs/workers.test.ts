@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { formatReceipt, parseReceipt } from '../../../../src/gateway/http-jobs/workers/receipt.ts';
 import { LedgerClient } from '../../../../src/index.ts';
-import { OneBroker } from '../../../unit/server/one-broker.ts';
+import { OneBroker } from '../../../tools/support/server/one-broker.ts';
 import { beginUpload, call } from './http.ts';
 
 const password = 'password of all';

@@ -8,7 +8,7 @@ import {
   SimpleConsumer,
 } from 'rocketmq-client-nodejs';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { startTestGateway, type TestGateway } from '../../../unit/gateway/rocketmq/test-gateway.ts';
+import { startTestGateway, type TestGateway } from '../../../tools/support/gateway/test-gateway.ts';
 
 /** Consumers of RocketMQ's own client for Node.js. */
 const LATE_MS = 60_000;

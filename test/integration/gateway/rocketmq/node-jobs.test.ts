@@ -1,6 +1,6 @@
 import { type MessageView, Producer, SimpleConsumer } from 'rocketmq-client-nodejs';
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
-import { startTestGateway, type TestGateway } from '../../../unit/gateway/rocketmq/test-gateway.ts';
+import { startTestGateway, type TestGateway } from '../../../tools/support/gateway/test-gateway.ts';
 
 const HOUR_MS = 3_600_000;
 let gateway: TestGateway;

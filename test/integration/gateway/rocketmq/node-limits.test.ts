@@ -3,7 +3,7 @@ import { Producer, SimpleConsumer } from 'rocketmq-client-nodejs';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { Language } from '../../../../src/gateway/rocketmq/grpc/definition/rocketmq-v2_pb.ts';
 import { fitted } from '../../../../src/gateway/rocketmq/grpc/large-messages.ts';
-import { startTestGateway, type TestGateway } from '../../../unit/gateway/rocketmq/test-gateway.ts';
+import { startTestGateway, type TestGateway } from '../../../tools/support/gateway/test-gateway.ts';
 
 const MAX_BYTES = 4 << 20;
 let gateway: TestGateway;

@@ -5,7 +5,7 @@ import { ConsumeResult, type MessageView, Producer, PushConsumer, SimpleConsumer
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { LedgerClient } from '../../../../src/index.ts';
 import { authority } from '../../../tools/support/certificates.ts';
-import { OneBroker } from '../../../unit/server/one-broker.ts';
+import { OneBroker } from '../../../tools/support/server/one-broker.ts';
 
 /** RocketMQ's own client for Node.js, unmodified, against a broker that requires logins. */
 const SILENT = { info: () => undefined, warn: () => undefined, error: () => undefined, debug: () => undefined };

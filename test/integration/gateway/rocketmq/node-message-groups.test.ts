@@ -1,8 +1,8 @@
 import { Producer, SimpleConsumer } from 'rocketmq-client-nodejs';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { LedgerClient } from '../../../../src/index.ts';
-import { cli } from '../../../unit/cli/run.ts';
-import { OneBroker } from '../../../unit/server/one-broker.ts';
+import { cli } from '../../../tools/support/cli/run.ts';
+import { OneBroker } from '../../../tools/support/server/one-broker.ts';
 
 /** Message groups in a normal topic, from the warning to its remedy. */
 const SILENT = { info: () => undefined, warn: () => undefined, error: () => undefined, debug: () => undefined };

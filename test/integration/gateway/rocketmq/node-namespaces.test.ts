@@ -1,7 +1,7 @@
 import { ConsumeResult, Producer, PushConsumer, SimpleConsumer } from 'rocketmq-client-nodejs';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { nameOf, resourceOf } from '../../../../src/gateway/rocketmq/names.ts';
-import { startTestGateway, type TestGateway } from '../../../unit/gateway/rocketmq/test-gateway.ts';
+import { startTestGateway, type TestGateway } from '../../../tools/support/gateway/test-gateway.ts';
 
 /** RocketMQ's client for Node.js puts its namespace into few of its requests. */
 let gateway: TestGateway;

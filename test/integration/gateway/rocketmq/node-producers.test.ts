@@ -1,6 +1,6 @@
 import { type MessageView, Producer, SimpleConsumer } from 'rocketmq-client-nodejs';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { startTestGateway, type TestGateway } from '../../../unit/gateway/rocketmq/test-gateway.ts';
+import { startTestGateway, type TestGateway } from '../../../tools/support/gateway/test-gateway.ts';
 
 /** Producers of RocketMQ's own client for Node.js, through two gateways. */
 const LATE_MS = 60_000;

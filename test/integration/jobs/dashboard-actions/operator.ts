@@ -21,7 +21,7 @@ import { type Sources, sourcesOf } from '../../../../src/dashboard/sources.ts';
 import { narrowingOf } from '../../../../src/dashboard/texts/narrowing.ts';
 import { LedgerError } from '../../../../src/protocol/errors.ts';
 import type { RemovableState } from '../../../../src/protocol/operations/job-lists.ts';
-import { query } from '../../../unit/dashboard/fake-cluster.ts';
+import { query } from '../../../tools/support/dashboard/fake-cluster.ts';
 import type { Cluster } from '../cluster.ts';
 
 export const GROUP = 'mailer';

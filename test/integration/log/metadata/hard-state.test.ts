@@ -8,7 +8,7 @@ import {
   HardStateFile,
   type StoredHardState,
 } from '../../../../src/log/metadata/hard-state.ts';
-import { newDisk } from '../../../unit/log/support.ts';
+import { newDisk } from '../../../tools/support/log/support.ts';
 
 const PATH = '/data/raft/hard-state';
 

@@ -13,7 +13,7 @@ import {
   newDisk,
   openLog,
   SMALL_SEGMENT_BYTES,
-} from '../../../unit/log/support.ts';
+} from '../../../tools/support/log/support.ts';
 
 const DIRECTORY = '/data/raft';
 const FILE = `${DIRECTORY}/last-write`;

@@ -13,7 +13,7 @@ import {
   openLog,
   seededRandom,
   type TestLog,
-} from '../../../unit/log/support.ts';
+} from '../../../tools/support/log/support.ts';
 
 const SECTOR_BYTES = 512;
 

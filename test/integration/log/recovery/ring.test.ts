@@ -9,7 +9,6 @@ import { MAX_DEFERRED_BYTES } from '../../../../src/log/segments/deferred-writes
 import type { CommitLogOptions } from '../../../../src/log/types.ts';
 import { DirectorySource } from '../../../../src/reader/directory-source.ts';
 import { NOTHING_STORED } from '../../../../src/replica/durable-state.ts';
-import { MemoryDisk } from '../../../tools/support/memory-disk.ts';
 import {
   append,
   appendDurable,
@@ -22,7 +21,8 @@ import {
   openLog,
   seededRandom,
   type TestLog,
-} from '../../../unit/log/support.ts';
+} from '../../../tools/support/log/support.ts';
+import { MemoryDisk } from '../../../tools/support/memory-disk.ts';
 
 const RAFT = '/data/raft';
 const RING = `${RAFT}/ring`;

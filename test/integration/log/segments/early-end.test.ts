@@ -11,7 +11,7 @@ import { baseOf, segmentName } from '../../../../src/log/segments/segment.ts';
 import { OLD_BYTES_MS } from '../../../../src/log/segments/segment-space.ts';
 import { SPARE_MS } from '../../../../src/log/segments/spare-segments.ts';
 import type { CommitLogOptions, LogBoundary } from '../../../../src/log/types.ts';
-import { entriesOf, newDisk, openLog, type TestLog } from '../../../unit/log/support.ts';
+import { entriesOf, newDisk, openLog, type TestLog } from '../../../tools/support/log/support.ts';
 
 const SEGMENT_BYTES = 256 * 1024;
 const RAFT = '/data/raft';

@@ -18,7 +18,7 @@ import {
   newDisk,
   openLog,
   type TestLog,
-} from '../../../unit/log/support.ts';
+} from '../../../tools/support/log/support.ts';
 
 const SEGMENT_BYTES = 256 * 1024;
 const RAFT = '/data/raft';

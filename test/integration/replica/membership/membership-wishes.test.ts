@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { forcedMembership, writeRecoverNote } from '../../../../src/replica/membership/forced-recovery.ts';
 import type { GroupMembership } from '../../../../src/replica/membership/membership.ts';
 import type { Server } from '../../../../src/server.ts';
-import { Group } from '../../../unit/replica/loaded-group.ts';
+import { Group } from '../../../tools/support/replica/loaded-group.ts';
 
 async function started(
   seed: number,

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { writeRecoverNote } from '../../../../src/replica/membership/forced-recovery.ts';
 import type { Server } from '../../../../src/server.ts';
-import { FIRST_VALUE, Group } from '../../../unit/replica/loaded-group.ts';
+import { FIRST_VALUE, Group } from '../../../tools/support/replica/loaded-group.ts';
 
 describe('membership', () => {
   test('1 → 3 → 5 → 3 under load: learners first, joint, nothing acknowledged is lost, all voters identical', async () => {

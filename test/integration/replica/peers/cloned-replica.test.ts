@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { Group, type Outsider } from '../../../unit/replica/loaded-group.ts';
+import { Group, type Outsider } from '../../../tools/support/replica/loaded-group.ts';
 
 const ALL = [1, 2, 3];
 const HOSTS = { 1: 'r1', 2: 'r2', 3: 'r3' };

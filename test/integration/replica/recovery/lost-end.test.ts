@@ -3,8 +3,8 @@ import { BLOCK_BYTES } from '../../../../src/log/layout.ts';
 import { writeRecoverNote } from '../../../../src/replica/membership/forced-recovery.ts';
 import type { Replica } from '../../../../src/replica/replica.ts';
 import { loseOlderCopies, onlyInRing, RING } from '../../../sim/ring-rot.ts';
-import { type FoundGroup, groupsOf, grown, startedUnderFloor } from '../../../unit/replica/damage.ts';
-import { Group } from '../../../unit/replica/loaded-group.ts';
+import { type FoundGroup, groupsOf, grown, startedUnderFloor } from '../../../tools/support/replica/damage.ts';
+import { Group } from '../../../tools/support/replica/loaded-group.ts';
 
 const LOG = '/data/commitlog';
 const ALL = [1, 2, 3];

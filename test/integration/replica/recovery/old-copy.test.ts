@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { Group } from '../../../unit/replica/loaded-group.ts';
+import { Group } from '../../../tools/support/replica/loaded-group.ts';
 
 const ALL = [1, 2, 3];
 

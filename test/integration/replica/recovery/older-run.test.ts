@@ -7,7 +7,7 @@ import { NOTHING_STORED } from '../../../../src/replica/durable-state.ts';
 import { type Recovered, recoverReplica } from '../../../../src/replica/recovery/recover.ts';
 import { EntryType } from '../../../../src/replica/types.ts';
 import { MemoryIds, MemoryQueues } from '../../../tools/support/fake-stores.ts';
-import { bodyOf, entriesOf, newDisk, SMALL_SEGMENT_BYTES } from '../../../unit/log/support.ts';
+import { bodyOf, entriesOf, newDisk, SMALL_SEGMENT_BYTES } from '../../../tools/support/log/support.ts';
 
 const RAFT = '/data/raft';
 const ACKNOWLEDGED = [1, 1, 1, 1, 1];

@@ -4,8 +4,8 @@ import { BLOCK_BYTES, GROUP_HEADER_BYTES } from '../../../../src/log/layout.ts';
 import { snapshotIndex } from '../../../../src/log/metadata/snapshot-format.ts';
 import { writeRecoverNote } from '../../../../src/replica/membership/forced-recovery.ts';
 import { loseOlderCopies } from '../../../sim/ring-rot.ts';
-import { startedUnderFloor } from '../../../unit/replica/damage.ts';
-import { Group } from '../../../unit/replica/loaded-group.ts';
+import { startedUnderFloor } from '../../../tools/support/replica/damage.ts';
+import { Group } from '../../../tools/support/replica/loaded-group.ts';
 
 /** Settings with which no snapshot is due during a test. */
 const LATE_SNAPSHOTS = { config: { snapshotIntervalBytes: 256 * 1024 * 1024 } };

@@ -18,10 +18,10 @@ import { encodeSnapshotSlice, SNAPSHOT_SLICE_HEAD_BYTES } from '../../../../src/
 import { type Recovered, recoverReplica } from '../../../../src/replica/recovery/recover.ts';
 import { SnapshotInstaller } from '../../../../src/replica/snapshots/snapshot-transfer.ts';
 import type { StateMachine } from '../../../../src/replica/types.ts';
+import { bodyOf, SMALL_SEGMENT_BYTES, seededRandom } from '../../../tools/support/log/support.ts';
 import { ManualClock } from '../../../tools/support/manual-clock.ts';
 import { type DiskOperation, MemoryDisk } from '../../../tools/support/memory-disk.ts';
-import { bodyOf, SMALL_SEGMENT_BYTES, seededRandom } from '../../../unit/log/support.ts';
-import { during } from '../../../unit/replica/support.ts';
+import { during } from '../../../tools/support/replica/support.ts';
 
 const DIRECTORY = '/data';
 

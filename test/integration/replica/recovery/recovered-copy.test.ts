@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { removeRecoverNote, writeRecoverNote } from '../../../../src/replica/membership/forced-recovery.ts';
 import { MISSED_TERMS } from '../../../../src/routing/records.ts';
 import type { Server } from '../../../../src/server.ts';
-import { Group, type Outsider } from '../../../unit/replica/loaded-group.ts';
+import { Group, type Outsider } from '../../../tools/support/replica/loaded-group.ts';
 
 const ALL = [1, 2, 3];
 const LIVE_HOSTS = ['r1', 'r2', 'r3'];

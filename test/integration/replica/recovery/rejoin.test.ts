@@ -10,9 +10,9 @@ import { createMeta } from '../../../../src/log/metadata/meta.ts';
 import { MAX_QUARANTINED, quarantine } from '../../../../src/replica/recovery/quarantine.ts';
 import type { Server } from '../../../../src/server.ts';
 import { loseOlderCopies, RING } from '../../../sim/ring-rot.ts';
+import { diverge } from '../../../tools/support/replica/damage.ts';
+import { Group } from '../../../tools/support/replica/loaded-group.ts';
 import { tempDisk } from '../../../tools/support/temp-disk.ts';
-import { diverge } from '../../../unit/replica/damage.ts';
-import { Group } from '../../../unit/replica/loaded-group.ts';
 
 const KIB = 1024;
 const ALL = [1, 2, 3];

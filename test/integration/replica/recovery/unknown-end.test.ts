@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { RING } from '../../../sim/ring-rot.ts';
-import { Group } from '../../../unit/replica/loaded-group.ts';
+import { Group } from '../../../tools/support/replica/loaded-group.ts';
 
 const ALL = [1, 2, 3, 4, 5];
 

@@ -5,8 +5,8 @@ import { RepairKind, RepairStatus } from '../../../../src/replica/repair/repair-
 import type { OwnAnswer } from '../../../../src/replica/repair/repair-peers.ts';
 import { Scrub } from '../../../../src/replica/repair/scrub.ts';
 import { answerHash, SliceComparer } from '../../../../src/replica/repair/slice-comparer.ts';
+import { appendDurable, DIRECTORY, newDisk, openLog, SMALL_SEGMENT_BYTES } from '../../../tools/support/log/support.ts';
 import { MemoryDisk } from '../../../tools/support/memory-disk.ts';
-import { appendDurable, DIRECTORY, newDisk, openLog, SMALL_SEGMENT_BYTES } from '../../../unit/log/support.ts';
 
 const GROUPS = 20;
 const BODY_BYTES = 500_000;

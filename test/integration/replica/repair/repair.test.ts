@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import type { LogCorrupt } from '../../../../src/log/errors.ts';
 import { answerGroups, LogRepair, type RepairView } from '../../../../src/replica/repair/repair.ts';
 import { RepairStatus } from '../../../../src/replica/repair/repair-frames.ts';
-import { appendDurable, DIRECTORY, newDisk, openLog, SMALL_SEGMENT_BYTES } from '../../../unit/log/support.ts';
+import { appendDurable, DIRECTORY, newDisk, openLog, SMALL_SEGMENT_BYTES } from '../../../tools/support/log/support.ts';
 
 const GROUPS = 36;
 const GROUP_BODY_BYTES = 300_000;

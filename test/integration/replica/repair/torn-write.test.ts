@@ -12,7 +12,14 @@
  */
 import { expect, test } from 'vitest';
 import { answerGroups, LogRepair, type RepairView } from '../../../../src/replica/repair/repair.ts';
-import { appendDurable, bodyOf, entriesOf, FIRST_SEGMENT, newDisk, openLog } from '../../../unit/log/support.ts';
+import {
+  appendDurable,
+  bodyOf,
+  entriesOf,
+  FIRST_SEGMENT,
+  newDisk,
+  openLog,
+} from '../../../tools/support/log/support.ts';
 
 const GROUPS = 9;
 const TORN = 4;

@@ -4,8 +4,8 @@ import {
   NEWEST_FEATURE_LEVEL,
 } from '../../../../src/broker/admin/settings/state/feature-level.ts';
 import { AnnouncedLevels } from '../../../../src/server/cluster/announced-levels.ts';
-import { Group } from '../../../unit/replica/loaded-group.ts';
-import { metricValue, TestGroup } from '../../../unit/server/group.ts';
+import { Group } from '../../../tools/support/replica/loaded-group.ts';
+import { metricValue, TestGroup } from '../../../tools/support/server/group.ts';
 
 describe('announced feature levels', () => {
   test('the lowest counts; one that was not heard, or whose link ended some time ago, may be anything', () => {

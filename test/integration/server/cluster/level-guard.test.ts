@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/admin/settings/state/feature-level.ts';
 import type { SimDisk } from '../../../sim/disk.ts';
 import { RING } from '../../../sim/ring-rot.ts';
-import { Group } from '../../../unit/replica/loaded-group.ts';
+import { Group } from '../../../tools/support/replica/loaded-group.ts';
 
 const ALL = [1, 2, 3];
 

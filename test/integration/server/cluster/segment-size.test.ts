@@ -3,8 +3,8 @@ import { GIB, KIB, MIB } from '../../../../src/config/setting.ts';
 import type { BrokerConfig } from '../../../../src/config.ts';
 import { NodeDisk } from '../../../../src/io/node/disk.ts';
 import { parseMeta, readText, replaceMeta } from '../../../../src/log/metadata/meta.ts';
-import { Group } from '../../../unit/replica/loaded-group.ts';
-import { TestGroup } from '../../../unit/server/group.ts';
+import { Group } from '../../../tools/support/replica/loaded-group.ts';
+import { TestGroup } from '../../../tools/support/server/group.ts';
 
 const ALL = [1, 2, 3];
 const UNSET = { segmentBytes: 0 };

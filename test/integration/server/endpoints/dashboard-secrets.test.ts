@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { LedgerClient, NonRetryableError, type ReceivedMessage } from '../../../../src/index.ts';
 import { LISTED_STATES } from '../../../../src/protocol/operations/job-lists.ts';
-import { OneBroker } from '../../../unit/server/one-broker.ts';
+import { OneBroker } from '../../../tools/support/server/one-broker.ts';
 
 const HOUR_MS = 3_600_000;
 const PATIENT = { timeout: 60_000 };

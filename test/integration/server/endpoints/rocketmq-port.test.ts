@@ -20,9 +20,9 @@ import type { ReportEvent } from '../../../../src/metrics/events.ts';
 import { RocketMqPort } from '../../../../src/server/endpoints/rocketmq-gateway.ts';
 import { BrokerTls } from '../../../../src/server/security/broker-tls.ts';
 import { authority } from '../../../tools/support/certificates.ts';
-import { TestClient } from '../../../unit/gateway/rocketmq/remoting/test-client.ts';
-import { metricValue } from '../../../unit/server/group.ts';
-import { OneBroker } from '../../../unit/server/one-broker.ts';
+import { TestClient } from '../../../tools/support/gateway/test-client.ts';
+import { metricValue } from '../../../tools/support/server/group.ts';
+import { OneBroker } from '../../../tools/support/server/one-broker.ts';
 
 const { input, output, name } = MessagingService.method.queryRoute;
 const PLAIN = credentials.createInsecure();

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { LedgerClient } from '../../../../src/index.ts';
-import { metricValue, STEADY_LEADER, TestGroup } from '../../../unit/server/group.ts';
+import { metricValue, STEADY_LEADER, TestGroup } from '../../../tools/support/server/group.ts';
 
 /** Metrics beyond plain sends: transactions, delays, members and the digest, on three replicas. */
 let group: TestGroup;

@@ -5,8 +5,8 @@ import { httpGet } from '../../../../src/cli/local/local-ports.ts';
 import { LedgerClient } from '../../../../src/index.ts';
 import { healthOf } from '../../../../src/server/monitoring/health.ts';
 import type { ServerView } from '../../../../src/server/server-view.ts';
-import { TestGroup } from '../../../unit/server/group.ts';
-import { OneBroker } from '../../../unit/server/one-broker.ts';
+import { TestGroup } from '../../../tools/support/server/group.ts';
+import { OneBroker } from '../../../tools/support/server/one-broker.ts';
 import { until } from '../../e2e/test-cluster.ts';
 
 describe('health of a server', () => {

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { LedgerClient } from '../../../../src/index.ts';
-import { TestGroup } from '../../../unit/server/group.ts';
+import { TestGroup } from '../../../tools/support/server/group.ts';
 
 const MARKER = 'XYZZY-7f3a';
 

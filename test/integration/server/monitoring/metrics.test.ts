@@ -9,7 +9,7 @@ import { BrokerCounters } from '../../../../src/server/monitoring/broker-counter
 import { ServerMetrics } from '../../../../src/server/monitoring/server-metrics.ts';
 import type { Server } from '../../../../src/server.ts';
 import { pageText } from '../../../tools/support/page-text.ts';
-import { metricValue, STEADY_LEADER, TestGroup } from '../../../unit/server/group.ts';
+import { metricValue, STEADY_LEADER, TestGroup } from '../../../tools/support/server/group.ts';
 
 const NOTHING_YET = {
   state: 'recovering',

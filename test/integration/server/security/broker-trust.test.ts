@@ -14,8 +14,8 @@ import { createLogger } from '../../../../src/metrics/logger.ts';
 import { checkTrust } from '../../../../src/server/security/broker-trust.ts';
 import { startServer } from '../../../../src/server/start-server.ts';
 import { authority } from '../../../tools/support/certificates.ts';
+import { cli } from '../../../tools/support/cli/run.ts';
 import { hookedDisk, tempDisk } from '../../../tools/support/temp-disk.ts';
-import { cli } from '../../../unit/cli/run.ts';
 
 const ca = authority();
 const WAIT = { timeout: 30_000 };

@@ -4,7 +4,7 @@ import { connect as connectHttp2 } from 'node:http2';
 import { type AddressInfo, connect, createServer } from 'node:net';
 import { expect, onTestFinished, test } from 'vitest';
 import { LedgerClient } from '../../../../src/index.ts';
-import { OneBroker } from '../../../unit/server/one-broker.ts';
+import { OneBroker } from '../../../tools/support/server/one-broker.ts';
 import { call } from '../../gateway/http-jobs/http.ts';
 
 const HOST = '127.0.0.1';

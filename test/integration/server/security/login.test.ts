@@ -7,9 +7,9 @@ import type { Timer } from '../../../../src/io/clock.ts';
 import { NodeClock } from '../../../../src/io/node/clock.ts';
 import { packUser } from '../../../../src/protocol/access/user.ts';
 import { authority } from '../../../tools/support/certificates.ts';
+import { metricValue } from '../../../tools/support/server/group.ts';
+import { OneBroker } from '../../../tools/support/server/one-broker.ts';
 import { userOf } from '../../../tools/support/users.ts';
-import { metricValue } from '../../../unit/server/group.ts';
-import { OneBroker } from '../../../unit/server/one-broker.ts';
 
 test('the administrator logs in with the password in adminPasswordFile, and metrics need the token in adminTokenFile', async () => {
   await using broker = await OneBroker.start((directory) => {

@@ -4,8 +4,8 @@ import { formatMessageId, parseMessageId } from '../../../../src/protocol/messag
 import type { ListedState } from '../../../../src/protocol/operations/job-lists.ts';
 import { REASON_NOT_RETAINED } from '../../../../src/protocol/operations/jobs.ts';
 import { Op, type RequestBody, type ResponseBody } from '../../../../src/protocol/operations.ts';
+import { type Delay, delayed } from '../../../tools/support/broker/timer-harness.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
-import { type Delay, delayed } from '../sending/delay/timer-harness.ts';
 import { DAY, SmallDisks } from '../storage/retention/backlog/small-disks.ts';
 
 const idHigh = Uint8Array.of(9, 9, 9, 9, 9, 9, 9, 9);

@@ -5,12 +5,12 @@ import { times } from '../../../../bench/turns/states.ts';
 import { recordOf, type TopicState } from '../../../../src/broker/admin/topics/state/topics.ts';
 import { ProducerSessions } from '../../../../src/broker/sending/transactions/producer-sessions.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
+import { SecuredBroker } from '../../../tools/support/broker/secured.ts';
 import { countingScheduler } from '../../../tools/support/counting-scheduler.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import { FakeClock } from '../../../tools/support/fake-clock.ts';
 import { FakeSession } from '../../../tools/support/fake-session.ts';
 import { newTopic } from '../../../tools/support/topic-requests.ts';
-import { SecuredBroker } from '../admin/access/secured.ts';
 
 const POP = {
   topic: 'T',

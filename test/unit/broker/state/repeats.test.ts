@@ -3,12 +3,12 @@ import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/admin/settings/stat
 import type { UserRecord } from '../../../../src/protocol/access/user.ts';
 import { OPERATIONS, Op, type RequestOp, type Requests, type Responses } from '../../../../src/protocol/operations.ts';
 import type { RequestKey } from '../../../../src/protocol/request-key.ts';
+import { delayed } from '../../../tools/support/broker/timer-harness.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
 import type { FakeSession } from '../../../tools/support/fake-session.ts';
+import { REQUESTS } from '../../../tools/support/protocol/samples.ts';
 import { newTopic } from '../../../tools/support/topic-requests.ts';
 import { userOf } from '../../../tools/support/users.ts';
-import { REQUESTS } from '../../protocol/samples.ts';
-import { delayed } from '../sending/delay/timer-harness.ts';
 
 /** A request that changes state, followed by another client's change to the same state. */
 interface Change<O extends RequestOp> {

@@ -6,10 +6,10 @@ import { ERRORS } from '../../../../src/protocol/errors.ts';
 import type { PopResponse } from '../../../../src/protocol/operations/pops.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { MISSED_TERMS } from '../../../../src/routing/records.ts';
+import { TimerHarness } from '../../../tools/support/broker/timer-harness.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import { FakeRoutes } from '../../../tools/support/fake-routes.ts';
 import { MemoryIds, MemoryQueues } from '../../../tools/support/fake-stores.ts';
-import { TimerHarness } from '../sending/delay/timer-harness.ts';
 import { OldLog } from './old-log.ts';
 
 /** Groups that begin alike: one stands for the log that was lost, another for the copy from which it is recovered. */

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { expect, test } from 'vitest';
-import { cli } from '../run.ts';
+import { cli } from '../../../tools/support/cli/run.ts';
 
 test('command line: dashboard names the port that is in use', async () => {
   const other = createServer().listen(0, '127.0.0.1');

@@ -2,8 +2,8 @@ import { afterEach, describe, expect, test } from 'vitest';
 import { progressOf } from '../../../../src/cli/commands/raft-members.ts';
 import type { ErrorCode } from '../../../../src/protocol/errors.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
-import { type FakeBrokers, fakeBrokers, raftStatus, type Script } from '../fake-brokers.ts';
-import { cli, type Ran } from '../run.ts';
+import { type FakeBrokers, fakeBrokers, raftStatus, type Script } from '../../../tools/support/cli/fake-brokers.ts';
+import { cli, type Ran } from '../../../tools/support/cli/run.ts';
 
 const ADD = ['raft', 'add', 'a', '4@d.example:7460'];
 const REMOVE = ['raft', 'remove', 'a', '3'];

@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, test } from 'vitest';
 import { Op } from '../../../../src/protocol/operations.ts';
-import { type FakeBrokers, fakeBrokers, raftStatus, type Script } from '../fake-brokers.ts';
-import { cli, type Ran } from '../run.ts';
+import { type FakeBrokers, fakeBrokers, raftStatus, type Script } from '../../../tools/support/cli/fake-brokers.ts';
+import { cli, type Ran } from '../../../tools/support/cli/run.ts';
 
 describe('raft transfer --from: what a pod runs before it is stopped', () => {
   let brokers: FakeBrokers | null = null;

@@ -6,9 +6,9 @@ import { type Brokers, brokersOf } from '../../../../src/cli/connection/brokers.
 import { type BrokerFlags, namesCluster, otherTarget } from '../../../../src/cli/connection/chosen-context.ts';
 import type { Context } from '../../../../src/cli/context.ts';
 import { authority } from '../../../tools/support/certificates.ts';
+import { fakeBrokers } from '../../../tools/support/cli/fake-brokers.ts';
+import { cli, type Ran } from '../../../tools/support/cli/run.ts';
 import { tempDisk } from '../../../tools/support/temp-disk.ts';
-import { fakeBrokers } from '../fake-brokers.ts';
-import { cli, type Ran } from '../run.ts';
 
 const PROD = 'wss://prod.example:7460';
 const STAGING = 'ws://staging.example:7460';

@@ -2,9 +2,9 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, expect, test, vi } from 'vitest';
 import { authority } from '../../../tools/support/certificates.ts';
+import { type FakeBrokers, fakeBrokers } from '../../../tools/support/cli/fake-brokers.ts';
+import { cli } from '../../../tools/support/cli/run.ts';
 import { tempDisk } from '../../../tools/support/temp-disk.ts';
-import { type FakeBrokers, fakeBrokers } from '../fake-brokers.ts';
-import { cli } from '../run.ts';
 
 const ca = authority();
 let brokers: FakeBrokers | null = null;

@@ -2,8 +2,8 @@ import { afterEach, expect, test } from 'vitest';
 import { LedgerClient } from '../../../../src/client/ledger-client.ts';
 import { openCore } from '../../../../src/client/open-core.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
+import { type FakeBrokers, fakeBrokers } from '../../../tools/support/cli/fake-brokers.ts';
 import { ScriptedGroup, SeededRandom } from '../../../tools/support/scripted-broker.ts';
-import { type FakeBrokers, fakeBrokers } from '../../cli/fake-brokers.ts';
 
 let brokers: FakeBrokers | null = null;
 afterEach(() => brokers?.close());

@@ -8,9 +8,9 @@ import type { ClientCredentials } from '../../../../src/client/options.ts';
 import { readClientFirst, ScramServer, scramKeys, verifierOf } from '../../../../src/protocol/access/scram.ts';
 import { decodeRequest, encodeRefusal, encodeResponse } from '../../../../src/protocol/frame.ts';
 import { Op, type RequestBody, type RequestOp } from '../../../../src/protocol/operations.ts';
+import { RESPONSES } from '../../../tools/support/protocol/samples.ts';
 import { ScriptedGroup, SeededRandom } from '../../../tools/support/scripted-broker.ts';
 import { tempDisk } from '../../../tools/support/temp-disk.ts';
-import { RESPONSES } from '../../protocol/samples.ts';
 
 const HELLO = { minVersion: 1, maxVersion: 1, clientId: 'c', namespace: '', zone: '', agent: 'test' };
 const SALT = 'AAECAwQFBgcICQoLDA0ODw==';

@@ -4,8 +4,8 @@ import { decodeRequest, encodeResponse } from '../../../../src/protocol/frame.ts
 import { Op } from '../../../../src/protocol/operations.ts';
 import { ManualClock } from '../../../tools/support/manual-clock.ts';
 import { MemoryNet } from '../../../tools/support/memory-net.ts';
+import { RESPONSES } from '../../../tools/support/protocol/samples.ts';
 import { ScriptedGroup, SeededRandom } from '../../../tools/support/scripted-broker.ts';
-import { RESPONSES } from '../../protocol/samples.ts';
 
 test('a broker that needs long for each hello gets a second dial, and no third', async () => {
   const clock = new ManualClock();

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { PIPE_BUFFER_BYTES, Pipe } from '../../../../src/gateway/relay/pipe.ts';
 import { countingScheduler } from '../../../tools/support/counting-scheduler.ts';
-import { FakeClock, FakeConnection } from '../fake-world.ts';
+import { FakeClock, FakeConnection } from '../../../tools/support/gateway/fake-world.ts';
 
 function openPipe(framesPerTurn?: number) {
   const [clock, from, to] = [new FakeClock(), new FakeConnection(), new FakeConnection()];

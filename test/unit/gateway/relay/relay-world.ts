@@ -9,10 +9,10 @@ import type { FrameConnection, FrameHandlers, Net, TlsPeer } from '../../../../s
 import { type BrokerFrame, decodeBrokerFrame } from '../../../../src/protocol/frame.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { countingScheduler } from '../../../tools/support/counting-scheduler.ts';
+import { FakeConnection } from '../../../tools/support/gateway/fake-world.ts';
 import { ManualClock } from '../../../tools/support/manual-clock.ts';
 import { MemoryNet } from '../../../tools/support/memory-net.ts';
-import { SeededRandom } from '../../routing/world.ts';
-import { FakeConnection } from '../fake-world.ts';
+import { SeededRandom } from '../../../tools/support/routing/world.ts';
 
 export const SEED = 'ws://outside:1';
 export const CLIENT_ADDRESS = '203.0.113.7:5';

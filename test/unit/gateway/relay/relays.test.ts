@@ -9,8 +9,8 @@ import { relayProof } from '../../../../src/protocol/access/origin-proof.ts';
 import { type BrokerFrame, encodeRequest, encodeResponse } from '../../../../src/protocol/frame.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { countingScheduler } from '../../../tools/support/counting-scheduler.ts';
+import { FakeClock, FakeConnection } from '../../../tools/support/gateway/fake-world.ts';
 import { userOf } from '../../../tools/support/users.ts';
-import { FakeClock, FakeConnection } from '../fake-world.ts';
 import { CLIENT_ADDRESS, endpointOf, RelayWorld, SECRET } from './relay-world.ts';
 
 const HELLO = { minVersion: 1, maxVersion: 1, clientId: 'c', namespace: '', zone: '', agent: 'test' };

@@ -3,7 +3,7 @@ import { Client, credentials, status } from '@grpc/grpc-js';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { RocketMqGateway } from '../../../../src/gateway/rocketmq/gateway.ts';
 import { nodeIo } from '../../../../src/io/node/io.ts';
-import { freePort } from './test-gateway.ts';
+import { freePort } from '../../../tools/support/gateway/test-gateway.ts';
 
 /** A gateway that requires logins, asked by gRPC's own client without one. */
 const HOST = '127.0.0.1';

@@ -16,7 +16,7 @@ import { grpcFrame } from '../../../../src/io/node/grpc-frames.ts';
 import { nodeIo } from '../../../../src/io/node/io.ts';
 import { listenerOf } from '../../../../src/io/node/sockets.ts';
 import { authority } from '../../../tools/support/certificates.ts';
-import { TestClient } from './remoting/test-client.ts';
+import { TestClient } from '../../../tools/support/gateway/test-client.ts';
 
 /**
  * What clients without a login, or from another address, get from a gateway that requires logins. No call here needs a

@@ -2,9 +2,9 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
-import { allQueries, readDashboards } from './dashboard-files.ts';
+import { allQueries, readDashboards } from '../../../tools/support/k8s/dashboard-files.ts';
+import { allRules, MONITORING } from '../../../tools/support/k8s/rule-files.ts';
 import { knownSeries, nameProblems, selectorsOf } from './promql.ts';
-import { allRules, MONITORING } from './rule-files.ts';
 
 /** Of Grafana 12; older ones are raised to it when they are loaded. */
 const SCHEMA_VERSION = 41;

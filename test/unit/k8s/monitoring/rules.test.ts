@@ -2,8 +2,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
-import { isAboutMessages, OTHER_ALERTS } from './alert-subjects.ts';
-import { knownSeries, nameProblems, selectorsOf } from './promql.ts';
+import { isAboutMessages, OTHER_ALERTS } from '../../../tools/support/k8s/alert-subjects.ts';
 import {
   alerts,
   allRules,
@@ -14,7 +13,8 @@ import {
   readRules,
   readRuleTests,
   runbookOf,
-} from './rule-files.ts';
+} from '../../../tools/support/k8s/rule-files.ts';
+import { knownSeries, nameProblems, selectorsOf } from './promql.ts';
 
 /** What every section says, so that nobody has to look for it at three in the morning. */
 const PARTS = ['**Means**', '**Look**', '**Do**'];

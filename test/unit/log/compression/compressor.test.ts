@@ -7,7 +7,15 @@ import { FRAME_BYTES, rowAt } from '../../../../src/log/compression/frames.ts';
 import { BLOCK_BYTES } from '../../../../src/log/layout.ts';
 import type { CommitLogOptions } from '../../../../src/log/types.ts';
 import { expandedSegment } from '../../../tools/support/compressed-segment.ts';
-import { appendDurable, DIRECTORY, entriesOf, FIRST_SEGMENT, newDisk, openLog, type TestLog } from '../support.ts';
+import {
+  appendDurable,
+  DIRECTORY,
+  entriesOf,
+  FIRST_SEGMENT,
+  newDisk,
+  openLog,
+  type TestLog,
+} from '../../../tools/support/log/support.ts';
 
 /** The last frame is a short one. */
 const SEGMENT_BYTES = 4 * FRAME_BYTES + BLOCK_BYTES;

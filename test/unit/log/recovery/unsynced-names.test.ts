@@ -7,8 +7,8 @@
 import { expect, test } from 'vitest';
 import { createMeta, loadMeta } from '../../../../src/log/metadata/meta.ts';
 import { SnapshotStore } from '../../../../src/log/metadata/snapshot-store.ts';
+import { appendDurable, entriesOf, LeapingClock, openLog } from '../../../tools/support/log/support.ts';
 import { MemoryDisk } from '../../../tools/support/memory-disk.ts';
-import { appendDurable, entriesOf, LeapingClock, openLog } from '../support.ts';
 
 const DATA = '/data';
 const PLACE = { index: 1, term: 1, position: 4096, logTimeMs: 1, previousChecksum: 1, stateDigest: 1 };

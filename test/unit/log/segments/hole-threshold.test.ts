@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { HOLE_WRITE_BYTES, HoleThreshold, MEASURE_MS } from '../../../../src/log/segments/hole-threshold.ts';
+import { appendDurable, LeapingClock, openLog, seededRandom } from '../../../tools/support/log/support.ts';
 import { MemoryDisk } from '../../../tools/support/memory-disk.ts';
-import { appendDurable, LeapingClock, openLog, seededRandom } from '../support.ts';
 
 const KIB = 1024;
 const DIRECTORY = '/data/spare';

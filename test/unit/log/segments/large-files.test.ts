@@ -3,8 +3,15 @@ import { sleep } from '../../../../src/io/waits.ts';
 import { LogPoisoned } from '../../../../src/log/errors.ts';
 import { BLOCK_BYTES } from '../../../../src/log/layout.ts';
 import { SPARE_MS, SpareSegments } from '../../../../src/log/segments/spare-segments.ts';
+import {
+  appendDurable,
+  DIRECTORY,
+  entriesOf,
+  FIRST_SEGMENT,
+  newDisk,
+  openLog,
+} from '../../../tools/support/log/support.ts';
 import type { MemoryDisk } from '../../../tools/support/memory-disk.ts';
-import { appendDurable, DIRECTORY, entriesOf, FIRST_SEGMENT, newDisk, openLog } from '../support.ts';
 
 const SEGMENT_BYTES = 4 * 1024 * 1024;
 const EMPTY_DISK = { freeBytes: 2 ** 40, totalBytes: 2 ** 40 };

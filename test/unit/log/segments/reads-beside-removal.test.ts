@@ -1,7 +1,13 @@
 import { expect, test } from 'vitest';
 import type { CommitLog } from '../../../../src/log/commit-log.ts';
 import { BLOCK_BYTES } from '../../../../src/log/layout.ts';
-import { appendDurable, FIRST_SEGMENT, newDisk, openLog, SMALL_SEGMENT_BYTES } from '../support.ts';
+import {
+  appendDurable,
+  FIRST_SEGMENT,
+  newDisk,
+  openLog,
+  SMALL_SEGMENT_BYTES,
+} from '../../../tools/support/log/support.ts';
 
 const REMOVALS: Record<string, (log: CommitLog) => Promise<unknown>> = {
   cut: (log) => log.trimTo(2 * SMALL_SEGMENT_BYTES),

@@ -4,8 +4,8 @@ import { LARGEST_GROUP_BYTES } from '../../../../src/log/group-codec.ts';
 import { BLOCK_BYTES } from '../../../../src/log/layout.ts';
 import { HOLE_WRITE_BYTES } from '../../../../src/log/segments/hole-threshold.ts';
 import { SegmentStore } from '../../../../src/log/segments/segment-store.ts';
+import { DIRECTORY, newDisk, SMALL_SEGMENT_BYTES } from '../../../tools/support/log/support.ts';
 import type { MemoryDisk } from '../../../tools/support/memory-disk.ts';
-import { DIRECTORY, newDisk, SMALL_SEGMENT_BYTES } from '../support.ts';
 
 const SEGMENT_BYTES = 256 * 1024;
 

@@ -11,7 +11,7 @@ import {
 } from '../../../../src/protocol/access/permissions.ts';
 import { DISCARDED_HALF_MESSAGES_TOPIC, SCHEDULE_TOPIC, WHEEL_TOPIC } from '../../../../src/protocol/names.ts';
 import { OPERATIONS, type OperationName } from '../../../../src/protocol/operations.ts';
-import { REQUESTS } from '../samples.ts';
+import { REQUESTS } from '../../../tools/support/protocol/samples.ts';
 
 function entry(effect: 'Allow' | 'Deny', actions: string, resource: string, ...sources: string[]): Permission {
   return { effect, actions: actionsOf(actions), resource: resourceOf(resource), sources: sources.map(sourceOf) };

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { readRecoverNote, writeRecoverNote } from '../../../../src/replica/membership/forced-recovery.ts';
-import { newDisk } from '../../log/support.ts';
+import { newDisk } from '../../../tools/support/log/support.ts';
 
 test.each([
   ['a short reason', 'two machines burnt down'],

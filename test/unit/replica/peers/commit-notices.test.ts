@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import type { AppendRequest, Message } from '../../../../src/raft/types.ts';
 import { CommitNotices } from '../../../../src/replica/peers/commit-notices.ts';
 import { FakeClock } from '../../../tools/support/fake-clock.ts';
-import { seededRandom } from '../../log/support.ts';
+import { seededRandom } from '../../../tools/support/log/support.ts';
 
 const append = (commitIndex: number, entries: number, to = 2): AppendRequest => ({
   type: 'appendRequest',

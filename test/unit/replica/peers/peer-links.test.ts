@@ -3,8 +3,8 @@ import type { GroupRun } from '../../../../src/log/types.ts';
 import type { AppendRequest, Message } from '../../../../src/raft/types.ts';
 import type { PeerIdentity } from '../../../../src/replica/membership/formation.ts';
 import { type PeerHandlers, PeerLinks } from '../../../../src/replica/peers/peer-links.ts';
+import { seededRandom } from '../../../tools/support/log/support.ts';
 import { ManualClock } from '../../../tools/support/manual-clock.ts';
-import { seededRandom } from '../../log/support.ts';
 import { StreamNet } from '../stream-net.ts';
 
 interface Side {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { BLOCK_BYTES } from '../../../../src/log/layout.ts';
-import { Group } from '../loaded-group.ts';
+import { Group } from '../../../tools/support/replica/loaded-group.ts';
 
 const KIB = 1024;
 const ALL = [1, 2, 3];

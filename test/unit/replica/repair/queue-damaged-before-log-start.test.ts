@@ -4,10 +4,10 @@ import { BLOCK_BYTES } from '../../../../src/log/layout.ts';
 import { recoverReplica } from '../../../../src/replica/recovery/recover.ts';
 import type { StateMachine } from '../../../../src/replica/types.ts';
 import { DerivedStores } from '../../../../src/server/storage/derived-files.ts';
+import { bodyOf, SMALL_SEGMENT_BYTES, seededRandom } from '../../../tools/support/log/support.ts';
 import { ManualClock } from '../../../tools/support/manual-clock.ts';
 import { MemoryDisk } from '../../../tools/support/memory-disk.ts';
-import { bodyOf, SMALL_SEGMENT_BYTES, seededRandom } from '../../log/support.ts';
-import { during } from '../support.ts';
+import { during } from '../../../tools/support/replica/support.ts';
 
 /**
  * Seen (simulation seed 22, workload `selection`, with bit rot in derived files): a replica could not start any more.

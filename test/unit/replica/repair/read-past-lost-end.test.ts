@@ -10,7 +10,14 @@
  * Prevented: after a repair the scan starts again from the beginning.
  */
 import { expect, test } from 'vitest';
-import { appendDurable, bodyOf, FIRST_SEGMENT, newDisk, openLog, SMALL_SEGMENT_BYTES } from '../../log/support.ts';
+import {
+  appendDurable,
+  bodyOf,
+  FIRST_SEGMENT,
+  newDisk,
+  openLog,
+  SMALL_SEGMENT_BYTES,
+} from '../../../tools/support/log/support.ts';
 
 test('a read that walked past the lost end of a file goes on when the file is repaired', async () => {
   const world = newDisk();

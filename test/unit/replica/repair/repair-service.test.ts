@@ -16,7 +16,7 @@ import {
 } from '../../../../src/replica/repair/repair-frames.ts';
 import { RepairService, type RepairServicePorts } from '../../../../src/replica/repair/repair-service.ts';
 import { answerSnapshot } from '../../../../src/replica/repair/snapshot-repair.ts';
-import { append, appendDurable, FIRST_SEGMENT, newDisk, openLog } from '../../log/support.ts';
+import { append, appendDurable, FIRST_SEGMENT, newDisk, openLog } from '../../../tools/support/log/support.ts';
 
 const SECTOR_BYTES = 512;
 const GROUPS = 5;

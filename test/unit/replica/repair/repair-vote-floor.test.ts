@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { type LogEnd, reaches, VoteFloorQuestion } from '../../../../src/replica/recovery/vote-floor.ts';
 import { RepairStatus } from '../../../../src/replica/repair/repair-frames.ts';
-import { LeapingClock } from '../../log/support.ts';
+import { LeapingClock } from '../../../tools/support/log/support.ts';
 
 /** Response of a peer. A LogEnd is the end of a log that doesn't reach the floor. */
 type Answer = RepairStatus | LogEnd | null | undefined;

@@ -12,7 +12,7 @@ import { expect, test } from 'vitest';
 import type { SnapshotStore } from '../../../../src/log/metadata/snapshot-store.ts';
 import type { PeerLinks, RepairFrameHandlers } from '../../../../src/replica/peers/peer-links.ts';
 import { RepairService } from '../../../../src/replica/repair/repair-service.ts';
-import { appendDurable, bodyOf, FIRST_SEGMENT, newDisk, openLog } from '../../log/support.ts';
+import { appendDurable, bodyOf, FIRST_SEGMENT, newDisk, openLog } from '../../../tools/support/log/support.ts';
 
 const GROUPS = 5;
 const COPIES = { damaged: () => [], list: () => [] } as unknown as SnapshotStore;

@@ -6,10 +6,10 @@ import type { RaftCore } from '../../../../src/raft/types.ts';
 import type { DerivedFiles } from '../../../../src/replica/derived.ts';
 import { SnapshotInstaller, SnapshotSender } from '../../../../src/replica/snapshots/snapshot-transfer.ts';
 import type { StateMachine } from '../../../../src/replica/types.ts';
+import { seededRandom } from '../../../tools/support/log/support.ts';
 import { ManualClock } from '../../../tools/support/manual-clock.ts';
 import { MemoryDisk } from '../../../tools/support/memory-disk.ts';
-import { seededRandom } from '../../log/support.ts';
-import { during } from '../support.ts';
+import { during } from '../../../tools/support/replica/support.ts';
 
 const LEADER = 1;
 const FOLLOWER = 2;

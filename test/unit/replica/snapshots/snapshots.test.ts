@@ -4,7 +4,7 @@ import { sleep } from '../../../../src/io/waits.ts';
 import { Snapshots, type SnapshotsPorts } from '../../../../src/replica/snapshots/snapshots.ts';
 import { countingScheduler } from '../../../tools/support/counting-scheduler.ts';
 import { ManualClock } from '../../../tools/support/manual-clock.ts';
-import { during } from '../support.ts';
+import { during } from '../../../tools/support/replica/support.ts';
 
 test('a state is packed over several turns, and saved with the digest that it had when it was taken', async () => {
   const clock = new ManualClock();

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { BLOCK_BYTES } from '../../../../src/log/layout.ts';
 import { SnapshotStore } from '../../../../src/log/metadata/snapshot-store.ts';
 import { Snapshots, type SnapshotsPorts } from '../../../../src/replica/snapshots/snapshots.ts';
-import { append, appendDurable, newDisk, openLog, SMALL_SEGMENT_BYTES } from '../../log/support.ts';
+import { append, appendDurable, newDisk, openLog, SMALL_SEGMENT_BYTES } from '../../../tools/support/log/support.ts';
 
 /**
  * Found by code review: a replica could lack the snapshot for the start of its log. It could then not help a follower

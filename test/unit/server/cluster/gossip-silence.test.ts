@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { GossipSilence } from '../../../../src/server/cluster/gossip-silence.ts';
-import { cluster, Node, PORT, settle, World } from '../../routing/world.ts';
+import { cluster, Node, PORT, settle, World } from '../../../tools/support/routing/world.ts';
 
 /** Looks each second, as a server does. @returns names of the events so far */
 function watch(world: World, node: Node, seeds: readonly string[], linked: readonly Node[] = []): string[] {

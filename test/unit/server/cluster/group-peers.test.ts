@@ -4,8 +4,8 @@ import { type BrokerConfig, resolveConfig } from '../../../../src/config.ts';
 import type { Io } from '../../../../src/io/io.ts';
 import { type GroupMembership, NOBODY } from '../../../../src/replica/membership/membership.ts';
 import { GroupPeers } from '../../../../src/server/cluster/group-peers.ts';
+import { seededRandom } from '../../../tools/support/log/support.ts';
 import { ManualClock } from '../../../tools/support/manual-clock.ts';
-import { seededRandom } from '../../log/support.ts';
 import { StreamNet } from '../../replica/stream-net.ts';
 
 const PORT = 7460;

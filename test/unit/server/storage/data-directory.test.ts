@@ -6,7 +6,7 @@ import { sleep } from '../../../../src/io/waits.ts';
 import { loadMeta, replaceMeta } from '../../../../src/log/metadata/meta.ts';
 import type { GroupMembership } from '../../../../src/replica/membership/membership.ts';
 import { DataDirectory } from '../../../../src/server/storage/data-directory.ts';
-import { newDisk } from '../../log/support.ts';
+import { newDisk } from '../../../tools/support/log/support.ts';
 
 const CONFIG = { dataDir: '/data', clusterId: 'c', brokerName: 'a', replicaId: 1 } as BrokerConfig;
 const groupOf = (...voters: number[]) =>

@@ -5,8 +5,8 @@ import type { Assignment } from '../../../../../src/protocol/operations/groups.t
 import type { PullResponse } from '../../../../../src/protocol/operations/pull.ts';
 import { Op, type ResponseBody } from '../../../../../src/protocol/operations.ts';
 import { EntryType } from '../../../../../src/replica/types.ts';
+import { DAY, FilledLog, HOUR, idOf, ManualDisk, SEGMENT } from '../../../../tools/support/broker/filled-log.ts';
 import { makeBatch } from '../../../../tools/support/fake-broker.ts';
-import { DAY, FilledLog, HOUR, idOf, ManualDisk, SEGMENT } from '../../../../unit/broker/filled-log.ts';
 
 /** A leader whose log keeps 72 hours, and T longer. */
 class ExtendedLog extends FilledLog {

@@ -15,10 +15,10 @@ import { ERRORS } from '../../../../../src/protocol/errors.ts';
 import type { Assignment } from '../../../../../src/protocol/operations/groups.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
 import { EntryType } from '../../../../../src/replica/types.ts';
+import { DAY, FilledLog, HOUR, idOf, ManualDisk, SEGMENT } from '../../../../tools/support/broker/filled-log.ts';
+import type { Delay } from '../../../../tools/support/broker/timer-harness.ts';
 import { BrokerHarness, makeBatch } from '../../../../tools/support/fake-broker.ts';
 import { packedForm } from '../../../../tools/support/packed-form.ts';
-import { DAY, FilledLog, HOUR, idOf, ManualDisk, SEGMENT } from '../../../../unit/broker/filled-log.ts';
-import type { Delay } from '../../../../unit/broker/sending/delay/timer-harness.ts';
 
 /** @returns a check that fails when the minimum offset of a queue is lower than at the previous check */
 function watchBegins({ broker }: FilledLog): () => void {

@@ -17,9 +17,9 @@ import {
   type StoredMessage,
   TestClient,
   type TestFields,
-} from '../../../../unit/gateway/rocketmq/remoting/test-client.ts';
-import { metricValue } from '../../../../unit/server/group.ts';
-import { OneBroker } from '../../../../unit/server/one-broker.ts';
+} from '../../../../tools/support/gateway/test-client.ts';
+import { metricValue } from '../../../../tools/support/server/group.ts';
+import { OneBroker } from '../../../../tools/support/server/one-broker.ts';
 import { until } from '../../../e2e/test-cluster.ts';
 
 const PATIENT = { timeout: 30_000 };

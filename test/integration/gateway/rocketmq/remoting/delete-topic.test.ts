@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from 'vitest';
-import { TestClient } from '../../../../unit/gateway/rocketmq/remoting/test-client.ts';
+import { TestClient } from '../../../../tools/support/gateway/test-client.ts';
 import { TestCluster } from '../../../e2e/test-cluster.ts';
 
 test('mqadmin deletes a topic with messages in one broker group after the other', async () => {

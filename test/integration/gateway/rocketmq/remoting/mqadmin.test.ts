@@ -2,8 +2,8 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { ResponseCode } from '../../../../../src/gateway/rocketmq/remoting/codes.ts';
 import type { Frame } from '../../../../../src/gateway/rocketmq/remoting/frame.ts';
 import { type Admin, LedgerClient } from '../../../../../src/index.ts';
-import { TestClient, type TestFields } from '../../../../unit/gateway/rocketmq/remoting/test-client.ts';
-import { OneBroker } from '../../../../unit/server/one-broker.ts';
+import { TestClient, type TestFields } from '../../../../tools/support/gateway/test-client.ts';
+import { OneBroker } from '../../../../tools/support/server/one-broker.ts';
 
 const QUEUES = { readQueueNums: 2, writeQueueNums: 2, perm: 6 };
 let broker: OneBroker;

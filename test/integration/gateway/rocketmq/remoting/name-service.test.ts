@@ -7,10 +7,10 @@ import {
   topicNumberOf,
 } from '../../../../../src/gateway/rocketmq/remoting/commit-log-offset.ts';
 import { LedgerClient } from '../../../../../src/index.ts';
-import { cli } from '../../../../unit/cli/run.ts';
-import { TestClient } from '../../../../unit/gateway/rocketmq/remoting/test-client.ts';
-import { metricValue } from '../../../../unit/server/group.ts';
-import { OneBroker } from '../../../../unit/server/one-broker.ts';
+import { cli } from '../../../../tools/support/cli/run.ts';
+import { TestClient } from '../../../../tools/support/gateway/test-client.ts';
+import { metricValue } from '../../../../tools/support/server/group.ts';
+import { OneBroker } from '../../../../tools/support/server/one-broker.ts';
 
 let broker: OneBroker;
 let native: LedgerClient;

@@ -13,9 +13,9 @@ import { Senders } from '../../../../../src/gateway/rocketmq/senders.ts';
 import { LedgerClient } from '../../../../../src/index.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
 import { authority } from '../../../../tools/support/certificates.ts';
-import { cli } from '../../../../unit/cli/run.ts';
-import { decodeMessages, TestClient, type TestFields } from '../../../../unit/gateway/rocketmq/remoting/test-client.ts';
-import { OneBroker } from '../../../../unit/server/one-broker.ts';
+import { cli } from '../../../../tools/support/cli/run.ts';
+import { decodeMessages, TestClient, type TestFields } from '../../../../tools/support/gateway/test-client.ts';
+import { OneBroker } from '../../../../tools/support/server/one-broker.ts';
 
 type Properties = Readonly<Record<string, string>>;
 

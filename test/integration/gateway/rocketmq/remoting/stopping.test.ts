@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { ResponseCode } from '../../../../../src/gateway/rocketmq/remoting/codes.ts';
 import { type ClientOptions, LedgerClient } from '../../../../../src/index.ts';
-import { TestClient } from '../../../../unit/gateway/rocketmq/remoting/test-client.ts';
-import { TestGroup } from '../../../../unit/server/group.ts';
+import { TestClient } from '../../../../tools/support/gateway/test-client.ts';
+import { TestGroup } from '../../../../tools/support/server/group.ts';
 
 const PATIENT = { timeout: 30_000 };
 const JAVA_4 = { version: 409 };

@@ -4,11 +4,11 @@ import { verifierOf } from '../../../../../src/protocol/access/scram.ts';
 import { ERRORS } from '../../../../../src/protocol/errors.ts';
 import { formatMessageId } from '../../../../../src/protocol/message-id.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
+import { entry, SecuredBroker } from '../../../../tools/support/broker/secured.ts';
 import { type BrokerHarness, makeBatch } from '../../../../tools/support/fake-broker.ts';
 import type { FakeSession } from '../../../../tools/support/fake-session.ts';
 import { newTopic } from '../../../../tools/support/topic-requests.ts';
 import { userOf } from '../../../../tools/support/users.ts';
-import { entry, SecuredBroker } from './secured.ts';
 
 const ID = { idHigh: Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8), idLow: 9 };
 

@@ -5,10 +5,10 @@ import { Op, type RequestOp, type Responses } from '../../../../../src/protocol/
 import { Property } from '../../../../../src/protocol/properties.ts';
 import { Batch, Codec, sealBatch } from '../../../../../src/protocol/record-batch.ts';
 import { EntryType } from '../../../../../src/replica/types.ts';
+import { SecuredBroker } from '../../../../tools/support/broker/secured.ts';
 import { makeBatch } from '../../../../tools/support/fake-broker.ts';
+import { REQUESTS } from '../../../../tools/support/protocol/samples.ts';
 import { deletedTopic, newTopic } from '../../../../tools/support/topic-requests.ts';
-import { REQUESTS } from '../../../protocol/samples.ts';
-import { SecuredBroker } from './secured.ts';
 
 const REFUSED = 'NO_PERMISSION';
 const ANALYST = ['All Topic:*', 'All Group:*', 'Deny All Topic:payroll'];

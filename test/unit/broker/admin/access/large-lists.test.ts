@@ -2,9 +2,9 @@ import { expect, test, vi } from 'vitest';
 import { apply } from '../../../../../bench/turns/states.ts';
 import { atOnce } from '../../../../../src/base/task.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
+import { SecuredBroker } from '../../../../tools/support/broker/secured.ts';
 import { create } from '../../../../tools/support/commands.ts';
 import { yieldEvery } from '../../../../tools/support/pacing.ts';
-import { SecuredBroker } from './secured.ts';
 
 const COUNT = 2_000;
 

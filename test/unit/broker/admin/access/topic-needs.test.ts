@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { Op, type RequestBody } from '../../../../../src/protocol/operations.ts';
 import type { TopicRecord } from '../../../../../src/routing/records.ts';
-import { SecuredBroker } from './secured.ts';
+import { SecuredBroker } from '../../../../tools/support/broker/secured.ts';
 
 const place = (brokerName: string) => ({ brokerName, queues: 1 });
 const HERE = place('broker-a');

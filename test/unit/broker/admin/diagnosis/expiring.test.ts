@@ -2,8 +2,8 @@ import { expect, test } from 'vitest';
 import { retentionFindings } from '../../../../../src/dashboard/diagnosis/findings.ts';
 import type { Diagnosis } from '../../../../../src/protocol/operations/diagnosis.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
+import { DAY, FilledLog, HOUR } from '../../../../tools/support/broker/filled-log.ts';
 import { makeBatch } from '../../../../tools/support/fake-broker.ts';
-import { DAY, FilledLog, HOUR } from '../../filled-log.ts';
 
 /** A log of several segments, all written at one time. */
 function filled(): FilledLog {

@@ -4,8 +4,8 @@ import { RESULTS_TOPICS } from '../../../../../src/protocol/names.ts';
 import { isSend, Op, type RequestOp } from '../../../../../src/protocol/operations.ts';
 import { batchIdHigh, batchIdLow } from '../../../../../src/protocol/record-batch.ts';
 import { makeBatch } from '../../../../tools/support/fake-broker.ts';
+import { REQUESTS } from '../../../../tools/support/protocol/samples.ts';
 import { deletedTopic, newTopic } from '../../../../tools/support/topic-requests.ts';
-import { REQUESTS } from '../../../protocol/samples.ts';
 import { idOf, JOBS, LARGE, Results } from './results.ts';
 
 /** The gateway answers these. All other protocols, the dashboard and exports consist of the remaining requests. */

@@ -4,8 +4,8 @@ import { encodeCommand } from '../../../../../src/broker/state/commands.ts';
 import type { BrokerStateMachine } from '../../../../../src/broker/state/state-machine.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
 import { type AppliedEntry, EntryType } from '../../../../../src/replica/types.ts';
+import { TimerHarness } from '../../../../tools/support/broker/timer-harness.ts';
 import { newTopic } from '../../../../tools/support/topic-requests.ts';
-import { TimerHarness } from '../../sending/delay/timer-harness.ts';
 
 const QUEUES = 1_100;
 const HALVES = 10_000;

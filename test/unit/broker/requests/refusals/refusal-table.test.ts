@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { type Asked, RefusalTable } from '../../../../../src/broker/requests/refusals/refusal-table.ts';
 import { Op, type RequestOp } from '../../../../../src/protocol/operations.ts';
 import { FakeClock } from '../../../../tools/support/fake-clock.ts';
-import { REQUESTS } from '../../../protocol/samples.ts';
+import { REQUESTS } from '../../../../tools/support/protocol/samples.ts';
 
 function rowsAfter(request: Asked): unknown[] {
   const table = new RefusalTable(new FakeClock());

@@ -11,9 +11,9 @@ import { Property } from '../../../../../src/protocol/properties.ts';
 import { BatchFlag } from '../../../../../src/protocol/record-batch.ts';
 import { tagHash } from '../../../../../src/protocol/tag-hash.ts';
 import { EntryType } from '../../../../../src/replica/types.ts';
+import { SecuredBroker } from '../../../../tools/support/broker/secured.ts';
 import { makeBatch } from '../../../../tools/support/fake-broker.ts';
 import { newTopic } from '../../../../tools/support/topic-requests.ts';
-import { SecuredBroker } from '../../admin/access/secured.ts';
 import { DAY, SmallDisks } from '../../storage/retention/backlog/small-disks.ts';
 
 const RECORD = { topic: 'q', topicId: 7, perm: 6, messageType: 'normal', replication: 2, deleted: false } as const;

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import type { PullResponse } from '../../../../../src/protocol/operations/pull.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
 import { batchIdLow } from '../../../../../src/protocol/record-batch.ts';
-import { DAY, FilledLog, HOUR, idOf } from '../../filled-log.ts';
+import { DAY, FilledLog, HOUR, idOf } from '../../../../tools/support/broker/filled-log.ts';
 
 const MINUTE = 60_000;
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { MAX_CANCELLABLE_MESSAGES } from '../../../../../src/broker/limits.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
-import { TimerHarness } from './timer-harness.ts';
+import { TimerHarness } from '../../../../tools/support/broker/timer-harness.ts';
 
 const HIGH = '0102030405060708';
 const idOf = (low: number): string => HIGH + low.toString(16).toUpperCase().padStart(16, '0');

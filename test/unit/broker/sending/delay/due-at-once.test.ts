@@ -2,7 +2,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { type Command, encodeCommand } from '../../../../../src/broker/state/commands.ts';
 import { EntryType } from '../../../../../src/replica/types.ts';
-import { TimerHarness } from './timer-harness.ts';
+import { TimerHarness } from '../../../../tools/support/broker/timer-harness.ts';
 
 test('thousands of due timers are proposed over several turns', async () => {
   const timers = new TimerHarness();

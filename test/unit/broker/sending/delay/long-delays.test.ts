@@ -13,10 +13,10 @@ import { Op } from '../../../../../src/protocol/operations.ts';
 import { BatchFlag } from '../../../../../src/protocol/record-batch.ts';
 import { encodeBatch } from '../../../../../src/protocol/record-batch-encoder.ts';
 import { EntryType } from '../../../../../src/replica/types.ts';
+import { DAY, FilledLog, HOUR, idOf } from '../../../../tools/support/broker/filled-log.ts';
+import { TimerHarness } from '../../../../tools/support/broker/timer-harness.ts';
 import { pulledIds } from '../../../../tools/support/pulled-ids.ts';
 import { newTopic } from '../../../../tools/support/topic-requests.ts';
-import { DAY, FilledLog, HOUR, idOf } from '../../filled-log.ts';
-import { TimerHarness } from './timer-harness.ts';
 
 const REFUSED = ERRORS.BAD_DELAY.number;
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { TimerHarness } from './timer-harness.ts';
+import { TimerHarness } from '../../../../tools/support/broker/timer-harness.ts';
 
 // A real clock moves within a turn of the event loop, a simulated one does not.
 test.each([

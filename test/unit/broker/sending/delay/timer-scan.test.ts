@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import type { TopicState } from '../../../../../src/broker/admin/topics/state/topics.ts';
 import { WHEEL_TOPIC } from '../../../../../src/protocol/names.ts';
-import { TimerHarness } from './timer-harness.ts';
+import { TimerHarness } from '../../../../tools/support/broker/timer-harness.ts';
 
 test('a leader that is replaced while it reads timers, and leads again, delivers each message once', async () => {
   const timers = new TimerHarness();

@@ -4,8 +4,8 @@ import { ERRORS } from '../../../../../src/protocol/errors.ts';
 import type { Deferral } from '../../../../../src/protocol/half-delay.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
 import { BatchFlag } from '../../../../../src/protocol/record-batch.ts';
+import { DAY, FilledLog, HOUR, idOf, SEGMENT } from '../../../../tools/support/broker/filled-log.ts';
 import { makeBatch } from '../../../../tools/support/fake-broker.ts';
-import { DAY, FilledLog, HOUR, idOf, SEGMENT } from '../../filled-log.ts';
 
 const lasting = (delay: number): Deferral => ({ flag: BatchFlag.delayMs, delay });
 const at = (delay: number): Deferral => ({ flag: BatchFlag.deliverAt, delay });

@@ -1,6 +1,6 @@
 import { expect, test, vi } from 'vitest';
 import { EntryType } from '../../../../../src/replica/types.ts';
-import { DAY, FilledLog } from '../../filled-log.ts';
+import { DAY, FilledLog } from '../../../../tools/support/broker/filled-log.ts';
 
 test('a broker that closes while it relocates messages before a trim proposes nothing more', async () => {
   const log = new FilledLog();

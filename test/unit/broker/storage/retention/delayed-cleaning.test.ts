@@ -5,8 +5,8 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { Op } from '../../../../../src/protocol/operations.ts';
+import { type Delay, delayed } from '../../../../tools/support/broker/timer-harness.ts';
 import { makeBatch } from '../../../../tools/support/fake-broker.ts';
-import { type Delay, delayed } from '../../sending/delay/timer-harness.ts';
 import { CrowdedDisk, SEGMENT } from './crowded-disk.ts';
 
 const HOUR = 3_600_000;

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
 import { Op, type ResponseBody } from '../../../../../src/protocol/operations.ts';
+import { SecuredBroker } from '../../../../tools/support/broker/secured.ts';
 import { type BrokerHarness, makeBatch } from '../../../../tools/support/fake-broker.ts';
 import { newTopic } from '../../../../tools/support/topic-requests.ts';
-import { SecuredBroker } from '../../admin/access/secured.ts';
 
 async function topicsOf(broker: BrokerHarness, user: string, from = 0): Promise<ResponseBody<'keyTopics'>> {
   const session = broker.session(user);

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
 import { Op } from '../../../../../src/protocol/operations.ts';
 import { DerivedStores } from '../../../../../src/server/storage/derived-files.ts';
+import { DAY, FilledLog, idOf } from '../../../../tools/support/broker/filled-log.ts';
 import { makeBatch } from '../../../../tools/support/fake-broker.ts';
 import { tempDisk } from '../../../../tools/support/temp-disk.ts';
-import { DAY, FilledLog, idOf } from '../../filled-log.ts';
 
 /**
  * Seen: a search by message id did not find a stored message. Its topic has an extended retention, so 64 messages of

@@ -8,9 +8,9 @@ import { SHIFT_STEP } from '../../../../../src/protocol/offset-fields.ts';
 import { OPERATIONS, Op } from '../../../../../src/protocol/operations.ts';
 import { offlineState } from '../../../../../src/reader/offline-state.ts';
 import { MISSED_TERMS } from '../../../../../src/routing/records.ts';
+import { TimerHarness } from '../../../../tools/support/broker/timer-harness.ts';
 import { makeBatch } from '../../../../tools/support/fake-broker.ts';
-import { RESPONSES } from '../../../protocol/samples.ts';
-import { TimerHarness } from '../../sending/delay/timer-harness.ts';
+import { RESPONSES } from '../../../../tools/support/protocol/samples.ts';
 import { OldLog } from '../../state/old-log.ts';
 
 class Group extends TimerHarness {
@@ -113,7 +113,7 @@ describe('the shift', () => {
 
 describe('the schemas', () => {
   test('have no offset as a plain number', () => {
-    const files = globSync(join(import.meta.dirname, '../../../../src/protocol/operations/*.ts'));
+    const files = globSync(join(import.meta.dirname, '../../../../../src/protocol/operations/*.ts'));
     const plain = files.flatMap((file) =>
       (readFileSync(file, 'utf8').match(/\w*offsets?: (\w+\()*(u53|u32)\w*(?![\w(])/gi) ?? []).map(
         (field) => `${basename(file)} ${field}`,

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
 import type { Assignment } from '../../../../../src/protocol/operations/groups.ts';
 import { Op, type ResponseBody } from '../../../../../src/protocol/operations.ts';
+import { DAY, FilledLog } from '../../../../tools/support/broker/filled-log.ts';
 import { makeBatch } from '../../../../tools/support/fake-broker.ts';
-import { DAY, FilledLog } from '../../filled-log.ts';
 
 /** The group g keeps its dead letters for 20 days. */
 class LetterLog extends FilledLog {

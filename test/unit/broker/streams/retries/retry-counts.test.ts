@@ -2,7 +2,7 @@ import { describe, expect, test, vi } from 'vitest';
 import { joinCommand } from '../../../../../src/broker/streams/groups/group-join.ts';
 import { BLOCK_BYTES } from '../../../../../src/log/layout.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
-import { delayed } from '../../sending/delay/timer-harness.ts';
+import { delayed } from '../../../../tools/support/broker/timer-harness.ts';
 import { DAY, SEGMENT } from '../../storage/retention/backlog/small-disks.ts';
 import { FailingStream, JOIN } from './failing-stream.ts';
 

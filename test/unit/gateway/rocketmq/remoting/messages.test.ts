@@ -9,7 +9,7 @@ import {
 import { outgoing } from '../../../../../src/gateway/rocketmq/remoting/outgoing.ts';
 import type { RemotingRequest, Send } from '../../../../../src/gateway/rocketmq/remoting/request.ts';
 import { encodeMessage } from '../../../../../src/gateway/rocketmq/remoting/stored-message.ts';
-import { decodeMessages } from './test-client.ts';
+import { decodeMessages } from '../../../../tools/support/gateway/test-client.ts';
 
 test('the layout of commit-log offsets never changes: applications store them', () => {
   expect(commitLogOffsetOf(2 ** 19 - 1, 5, 2 ** 32 + 7).toString(16)).toBe('3ffff80500000007');

@@ -7,7 +7,7 @@ import {
   type WantedStart,
   wantedStartOf,
 } from '../../../../../src/gateway/rocketmq/remoting/start-offsets.ts';
-import { FakeCluster } from '../../../dashboard/fake-cluster.ts';
+import { FakeCluster } from '../../../../tools/support/dashboard/fake-cluster.ts';
 
 const BROKER_GROUPS = ['a', 'b'];
 const QUEUE_IDS = [0, 1];

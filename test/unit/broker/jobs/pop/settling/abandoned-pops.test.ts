@@ -3,8 +3,8 @@ import { queueKey } from '../../../../../../src/broker/admin/topics/state/topics
 import type { GroupJoinRequest } from '../../../../../../src/protocol/operations/groups.ts';
 import type { PopRequest, PopResponse } from '../../../../../../src/protocol/operations/pops.ts';
 import { Op, type RequestOp, type Requests } from '../../../../../../src/protocol/operations.ts';
+import { FilledLog } from '../../../../../tools/support/broker/filled-log.ts';
 import { makeBatch } from '../../../../../tools/support/fake-broker.ts';
-import { FilledLog } from '../../../filled-log.ts';
 
 const MESSAGES = 9;
 const INVISIBLE_MS = 1_000;

@@ -5,8 +5,8 @@ import { ENTRY_HEADER_BYTES } from '../../../../../../src/log/layout.ts';
 import { ERRORS } from '../../../../../../src/protocol/errors.ts';
 import { SCHEDULE_TOPIC } from '../../../../../../src/protocol/names.ts';
 import { Op } from '../../../../../../src/protocol/operations.ts';
+import { delayed, TimerHarness } from '../../../../../tools/support/broker/timer-harness.ts';
 import { OldLog } from '../../../state/old-log.ts';
-import { delayed, TimerHarness } from '../timer-harness.ts';
 
 describe('delay levels', () => {
   test('the table is RocketMQ’s; one that says nothing sensible is none', () => {

@@ -2,8 +2,8 @@ import { expect, test } from 'vitest';
 import type { Assignment } from '../../../../../../src/protocol/operations/groups.ts';
 import { Op } from '../../../../../../src/protocol/operations.ts';
 import { batchCount, batchIdLow } from '../../../../../../src/protocol/record-batch.ts';
+import { DAY, FilledLog, SEGMENT } from '../../../../../tools/support/broker/filled-log.ts';
 import { makeBatch } from '../../../../../tools/support/fake-broker.ts';
-import { DAY, FilledLog, SEGMENT } from '../../../filled-log.ts';
 
 const RETRY = '%RETRY%g';
 const join = { group: 'g', member: 'a@1', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 10_000, retries: true };

@@ -3,8 +3,8 @@ import { ENTRY_HEADER_BYTES } from '../../../../../../src/log/layout.ts';
 import type { Diagnosis } from '../../../../../../src/protocol/operations/diagnosis.ts';
 import { Op } from '../../../../../../src/protocol/operations.ts';
 import { EntryType } from '../../../../../../src/replica/types.ts';
+import { DAY, FilledLog, HOUR, idOf, ManualDisk, SEGMENT } from '../../../../../tools/support/broker/filled-log.ts';
 import { makeBatch } from '../../../../../tools/support/fake-broker.ts';
-import { DAY, FilledLog, HOUR, idOf, ManualDisk, SEGMENT } from '../../../filled-log.ts';
 
 /** Reminders 1…count, due in three buckets of the wheel. */
 function remind(log: FilledLog, count: number): void {

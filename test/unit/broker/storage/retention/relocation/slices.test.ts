@@ -12,8 +12,8 @@ import { Property, type PropertyList } from '../../../../../../src/protocol/prop
 import { BatchFlag } from '../../../../../../src/protocol/record-batch.ts';
 import { Prng } from '../../../../../sim/prng.ts';
 import { seedsFrom, seedsOr } from '../../../../../tools/seeds/chosen.ts';
+import { idOf } from '../../../../../tools/support/broker/filled-log.ts';
 import { makeBatch } from '../../../../../tools/support/fake-broker.ts';
-import { idOf } from '../../../filled-log.ts';
 import { DAY, SEGMENT, SmallDisks } from '../backlog/small-disks.ts';
 
 const BODY_BYTES = 600;

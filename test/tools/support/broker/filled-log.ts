@@ -1,12 +1,12 @@
 import { expect } from 'vitest';
-import { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
-import type { DiskWatermark } from '../../../src/broker/storage/retention/disk-guard.ts';
-import type { DiskSpace } from '../../../src/io/disk.ts';
-import { formatMessageId } from '../../../src/protocol/message-id.ts';
-import type { PullResponse } from '../../../src/protocol/operations/pull.ts';
-import { makeBatch } from '../../tools/support/fake-broker.ts';
-import { MemoryIds, MemoryQueues } from '../../tools/support/fake-stores.ts';
-import { TimerHarness } from './sending/delay/timer-harness.ts';
+import { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
+import type { DiskWatermark } from '../../../../src/broker/storage/retention/disk-guard.ts';
+import type { DiskSpace } from '../../../../src/io/disk.ts';
+import { formatMessageId } from '../../../../src/protocol/message-id.ts';
+import type { PullResponse } from '../../../../src/protocol/operations/pull.ts';
+import { makeBatch } from '../fake-broker.ts';
+import { MemoryIds, MemoryQueues } from '../fake-stores.ts';
+import { TimerHarness } from './timer-harness.ts';
 
 export const SEGMENT = 16_384;
 export const HOUR = 3_600_000;

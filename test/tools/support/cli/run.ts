@@ -1,6 +1,6 @@
 import { PassThrough, Writable } from 'node:stream';
-import { type Context, Exit } from '../../../src/cli/context.ts';
-import { run } from '../../../src/cli/program.ts';
+import { type Context, Exit } from '../../../../src/cli/context.ts';
+import { run } from '../../../../src/cli/program.ts';
 
 export interface Ran {
   readonly exit: number;

@@ -1,15 +1,15 @@
-import { readU32 } from '../../../../../src/base/bytes.ts';
-import type { BrokerLimits } from '../../../../../src/broker/limits.ts';
-import { type DeliveryReference, encodeDelivery } from '../../../../../src/broker/sending/references/state/delivery.ts';
-import { type Command, encodeCommand } from '../../../../../src/broker/state/commands.ts';
-import type { DiskWatermark } from '../../../../../src/broker/storage/retention/disk-guard.ts';
-import type { PullResponse } from '../../../../../src/protocol/operations/pull.ts';
-import type { PulledBatch } from '../../../../../src/protocol/pulled-batch.ts';
-import { BatchFlag } from '../../../../../src/protocol/record-batch.ts';
-import { EntryType } from '../../../../../src/replica/types.ts';
-import { type BatchOptions, BrokerHarness, makeBatch } from '../../../../tools/support/fake-broker.ts';
-import type { FakeSession } from '../../../../tools/support/fake-session.ts';
-import { pulledIds } from '../../../../tools/support/pulled-ids.ts';
+import { readU32 } from '../../../../src/base/bytes.ts';
+import type { BrokerLimits } from '../../../../src/broker/limits.ts';
+import { type DeliveryReference, encodeDelivery } from '../../../../src/broker/sending/references/state/delivery.ts';
+import { type Command, encodeCommand } from '../../../../src/broker/state/commands.ts';
+import type { DiskWatermark } from '../../../../src/broker/storage/retention/disk-guard.ts';
+import type { PullResponse } from '../../../../src/protocol/operations/pull.ts';
+import type { PulledBatch } from '../../../../src/protocol/pulled-batch.ts';
+import { BatchFlag } from '../../../../src/protocol/record-batch.ts';
+import { EntryType } from '../../../../src/replica/types.ts';
+import { type BatchOptions, BrokerHarness, makeBatch } from '../fake-broker.ts';
+import type { FakeSession } from '../fake-session.ts';
+import { pulledIds } from '../pulled-ids.ts';
 
 export type Delay = { readonly level: number } | { readonly delayMs: number } | { readonly deliverAt: number };
 

@@ -1,10 +1,10 @@
-import type { AccessMode } from '../../../../../src/broker/admin/access/access.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../../../../src/broker/admin/settings/state/feature-level.ts';
-import { actionsOf, type Permission, resourceOf } from '../../../../../src/protocol/access/permissions.ts';
-import { packUser, type UserRecord } from '../../../../../src/protocol/access/user.ts';
-import { BrokerHarness } from '../../../../tools/support/fake-broker.ts';
-import { SeededRandom } from '../../../../tools/support/scripted-broker.ts';
-import { userOf } from '../../../../tools/support/users.ts';
+import type { AccessMode } from '../../../../src/broker/admin/access/access.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/admin/settings/state/feature-level.ts';
+import { actionsOf, type Permission, resourceOf } from '../../../../src/protocol/access/permissions.ts';
+import { packUser, type UserRecord } from '../../../../src/protocol/access/user.ts';
+import { BrokerHarness } from '../fake-broker.ts';
+import { SeededRandom } from '../scripted-broker.ts';
+import { userOf } from '../users.ts';
 
 /** Reads `Pub,Sub Topic:orders*`, with `Deny` in front if wanted. */
 export function entry(text: string): Permission {

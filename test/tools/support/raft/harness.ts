@@ -1,7 +1,7 @@
 import { expect } from 'vitest';
-import { GroupIndex } from '../../../src/raft/group-index.ts';
-import type { MembershipAt } from '../../../src/raft/memberships.ts';
-import { Raft } from '../../../src/raft/raft.ts';
+import { GroupIndex } from '../../../../src/raft/group-index.ts';
+import type { MembershipAt } from '../../../../src/raft/memberships.ts';
+import { Raft } from '../../../../src/raft/raft.ts';
 import type {
   Effects,
   GroupMeta,
@@ -10,7 +10,7 @@ import type {
   Message,
   RaftConfig,
   ReplicaId,
-} from '../../../src/raft/types.ts';
+} from '../../../../src/raft/types.ts';
 
 export const BLOCK = 4096;
 

@@ -1,14 +1,14 @@
-import { readU32, writeU32 } from '../../../src/base/bytes.ts';
-import { crc32 } from '../../../src/base/crc.ts';
-import type { Clock, Timer } from '../../../src/io/clock.ts';
-import type { Disk } from '../../../src/io/disk.ts';
-import type { Random } from '../../../src/io/random.ts';
-import { CommitLog } from '../../../src/log/commit-log.ts';
-import { LARGEST_GROUP_BYTES } from '../../../src/log/group-codec.ts';
-import { BLOCK_BYTES, GROUP_MAGIC } from '../../../src/log/layout.ts';
-import type { WriteRecorder } from '../../../src/log/recovery/write-recorder.ts';
-import type { CommitLogHandlers, CommitLogOptions, EntryView } from '../../../src/log/types.ts';
-import { type DiskOperation, MemoryDisk } from '../../tools/support/memory-disk.ts';
+import { readU32, writeU32 } from '../../../../src/base/bytes.ts';
+import { crc32 } from '../../../../src/base/crc.ts';
+import type { Clock, Timer } from '../../../../src/io/clock.ts';
+import type { Disk } from '../../../../src/io/disk.ts';
+import type { Random } from '../../../../src/io/random.ts';
+import { CommitLog } from '../../../../src/log/commit-log.ts';
+import { LARGEST_GROUP_BYTES } from '../../../../src/log/group-codec.ts';
+import { BLOCK_BYTES, GROUP_MAGIC } from '../../../../src/log/layout.ts';
+import type { WriteRecorder } from '../../../../src/log/recovery/write-recorder.ts';
+import type { CommitLogHandlers, CommitLogOptions, EntryView } from '../../../../src/log/types.ts';
+import { type DiskOperation, MemoryDisk } from '../memory-disk.ts';
 
 interface PendingTimer {
   readonly atMs: number;

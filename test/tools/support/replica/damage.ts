@@ -1,6 +1,6 @@
-import { readGroupHeader } from '../../../src/log/group-codec.ts';
-import { BLOCK_BYTES, ENTRY_HEADER_BYTES, Entry, GROUP_HEADER_BYTES } from '../../../src/log/layout.ts';
-import { EntryType } from '../../../src/replica/types.ts';
+import { readGroupHeader } from '../../../../src/log/group-codec.ts';
+import { BLOCK_BYTES, ENTRY_HEADER_BYTES, Entry, GROUP_HEADER_BYTES } from '../../../../src/log/layout.ts';
+import { EntryType } from '../../../../src/replica/types.ts';
 import { Group } from './loaded-group.ts';
 
 const LOG = '/data/commitlog';

@@ -1,13 +1,13 @@
-import { History } from '../../../src/archive/history.ts';
-import { parseKeys } from '../../../src/archive/keys.ts';
-import type { Chunk } from '../../../src/archive/names.ts';
-import { SealedStore } from '../../../src/archive/sealed-store.ts';
-import { writeU32 } from '../../../src/base/bytes.ts';
-import { crc32 } from '../../../src/base/crc.ts';
-import { NodeRandom } from '../../../src/io/node/random.ts';
-import { BLOCK_BYTES } from '../../../src/log/layout.ts';
-import { entryGroup } from '../../tools/support/entry-group.ts';
-import { MemoryStore } from '../../tools/support/memory-store.ts';
+import { History } from '../../../../src/archive/history.ts';
+import { parseKeys } from '../../../../src/archive/keys.ts';
+import type { Chunk } from '../../../../src/archive/names.ts';
+import { SealedStore } from '../../../../src/archive/sealed-store.ts';
+import { writeU32 } from '../../../../src/base/bytes.ts';
+import { crc32 } from '../../../../src/base/crc.ts';
+import { NodeRandom } from '../../../../src/io/node/random.ts';
+import { BLOCK_BYTES } from '../../../../src/log/layout.ts';
+import { entryGroup } from '../entry-group.ts';
+import { MemoryStore } from '../memory-store.ts';
 
 export const KEY = 'k'.repeat(32);
 export const PLACE = { clusterId: 'shop', brokerName: 'a', name: '20270101-000000-00001' };

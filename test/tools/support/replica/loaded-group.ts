@@ -1,15 +1,15 @@
 import { dirname } from 'node:path';
 import { expect } from 'vitest';
-import { readU32 } from '../../../src/base/bytes.ts';
-import { encodeCommand } from '../../../src/broker/state/commands.ts';
-import { type BrokerConfig, resolveConfig } from '../../../src/config.ts';
-import type { Disk } from '../../../src/io/disk.ts';
-import type { Io } from '../../../src/io/io.ts';
-import { EntryType } from '../../../src/replica/types.ts';
-import { Server } from '../../../src/server.ts';
-import type { SimDisk } from '../../sim/disk.ts';
-import type { Death, SimProcess } from '../../sim/process.ts';
-import { toyWorld } from '../../sim/toy.ts';
+import { readU32 } from '../../../../src/base/bytes.ts';
+import { encodeCommand } from '../../../../src/broker/state/commands.ts';
+import { type BrokerConfig, resolveConfig } from '../../../../src/config.ts';
+import type { Disk } from '../../../../src/io/disk.ts';
+import type { Io } from '../../../../src/io/io.ts';
+import { EntryType } from '../../../../src/replica/types.ts';
+import { Server } from '../../../../src/server.ts';
+import type { SimDisk } from '../../../sim/disk.ts';
+import type { Death, SimProcess } from '../../../sim/process.ts';
+import { toyWorld } from '../../../sim/toy.ts';
 
 const MIB = 1024 * 1024;
 const PORT = 7460;

@@ -1,8 +1,8 @@
-import { History } from '../../../src/archive/history.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/admin/settings/state/feature-level.ts';
-import type { ObjectStore } from '../../../src/io/object-store.ts';
-import { BLOCK_BYTES } from '../../../src/log/layout.ts';
-import type { LogSource, SourceGroup } from '../../../src/reader/source.ts';
+import { History } from '../../../../src/archive/history.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/admin/settings/state/feature-level.ts';
+import type { ObjectStore } from '../../../../src/io/object-store.ts';
+import { BLOCK_BYTES } from '../../../../src/log/layout.ts';
+import type { LogSource, SourceGroup } from '../../../../src/reader/source.ts';
 
 const GROUPS_PER_CHUNK = 20;
 const OVERLAP = 3;

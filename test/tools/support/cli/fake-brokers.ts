@@ -1,10 +1,10 @@
-import type { Listener, PortTls, TlsKeys } from '../../../src/io/net.ts';
-import { NodeNet } from '../../../src/io/node/net.ts';
-import { type ErrorCode, LedgerError } from '../../../src/protocol/errors.ts';
-import { decodeRequest, encodeRefusal, encodeResponse, type Request } from '../../../src/protocol/frame.ts';
-import type { ClusterStatus } from '../../../src/protocol/operations/cluster.ts';
-import type { RaftStatus } from '../../../src/protocol/operations/replicas.ts';
-import { isSend, Op } from '../../../src/protocol/operations.ts';
+import type { Listener, PortTls, TlsKeys } from '../../../../src/io/net.ts';
+import { NodeNet } from '../../../../src/io/node/net.ts';
+import { type ErrorCode, LedgerError } from '../../../../src/protocol/errors.ts';
+import { decodeRequest, encodeRefusal, encodeResponse, type Request } from '../../../../src/protocol/frame.ts';
+import type { ClusterStatus } from '../../../../src/protocol/operations/cluster.ts';
+import type { RaftStatus } from '../../../../src/protocol/operations/replicas.ts';
+import { isSend, Op } from '../../../../src/protocol/operations.ts';
 
 /**
  * The response of a scripted replica: a body, or an error code. Operations that the script does not handle are

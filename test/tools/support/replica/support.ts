@@ -1,15 +1,15 @@
-import { CommitLog } from '../../../src/log/commit-log.ts';
-import { LARGEST_GROUP_BYTES } from '../../../src/log/group-codec.ts';
-import { HardStateFile } from '../../../src/log/metadata/hard-state.ts';
-import type { ClosedGroup, CommitLogHandlers } from '../../../src/log/types.ts';
-import { GroupIndex } from '../../../src/raft/group-index.ts';
-import { Raft } from '../../../src/raft/raft.ts';
-import type { AppendRequest, Message } from '../../../src/raft/types.ts';
-import { RaftDriver } from '../../../src/replica/driver.ts';
-import { DurableState } from '../../../src/replica/durable-state.ts';
-import { ManualClock } from '../../tools/support/manual-clock.ts';
-import { MemoryDisk } from '../../tools/support/memory-disk.ts';
+import { CommitLog } from '../../../../src/log/commit-log.ts';
+import { LARGEST_GROUP_BYTES } from '../../../../src/log/group-codec.ts';
+import { HardStateFile } from '../../../../src/log/metadata/hard-state.ts';
+import type { ClosedGroup, CommitLogHandlers } from '../../../../src/log/types.ts';
+import { GroupIndex } from '../../../../src/raft/group-index.ts';
+import { Raft } from '../../../../src/raft/raft.ts';
+import type { AppendRequest, Message } from '../../../../src/raft/types.ts';
+import { RaftDriver } from '../../../../src/replica/driver.ts';
+import { DurableState } from '../../../../src/replica/durable-state.ts';
 import { bodyOf, SMALL_SEGMENT_BYTES, seededRandom } from '../log/support.ts';
+import { ManualClock } from '../manual-clock.ts';
+import { MemoryDisk } from '../memory-disk.ts';
 
 /** Awaits `work` while the manual clock runs. */
 export async function during<T>(clock: ManualClock, work: Promise<T>): Promise<T> {

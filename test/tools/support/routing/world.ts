@@ -1,9 +1,9 @@
-import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/admin/settings/state/feature-level.ts';
-import type { Clock, Timer } from '../../../src/io/clock.ts';
-import { type DatagramHandler, type DatagramSocket, MAX_DATAGRAM_BYTES } from '../../../src/io/net.ts';
-import type { Random } from '../../../src/io/random.ts';
-import { GossipRouting, type GossipRoutingOptions } from '../../../src/routing/gossip-routing.ts';
-import type { BrokerRecord, HostPort } from '../../../src/routing/records.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/admin/settings/state/feature-level.ts';
+import type { Clock, Timer } from '../../../../src/io/clock.ts';
+import { type DatagramHandler, type DatagramSocket, MAX_DATAGRAM_BYTES } from '../../../../src/io/net.ts';
+import type { Random } from '../../../../src/io/random.ts';
+import { GossipRouting, type GossipRoutingOptions } from '../../../../src/routing/gossip-routing.ts';
+import type { BrokerRecord, HostPort } from '../../../../src/routing/records.ts';
 
 const LATENCY_MS = 0.3;
 const WALL_EPOCH_MS = 1_767_225_600_000;

@@ -2,9 +2,9 @@ import { createHmac } from 'node:crypto';
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
-import { RequestCode, type RequestName } from '../../../../../src/gateway/rocketmq/remoting/codes.ts';
-import { encodeHead, type Frame, FrameFlag, FrameReader } from '../../../../../src/gateway/rocketmq/remoting/frame.ts';
-import { parseProperties } from '../../../../../src/gateway/rocketmq/remoting/properties.ts';
+import { RequestCode, type RequestName } from '../../../../src/gateway/rocketmq/remoting/codes.ts';
+import { encodeHead, type Frame, FrameFlag, FrameReader } from '../../../../src/gateway/rocketmq/remoting/frame.ts';
+import { parseProperties } from '../../../../src/gateway/rocketmq/remoting/properties.ts';
 
 export interface ClientOptions {
   readonly isBinary?: boolean;

@@ -1,5 +1,5 @@
-import type { Clock, Timer } from '../../../src/io/clock.ts';
-import type { FrameConnection, FrameHandlers, Net } from '../../../src/io/net.ts';
+import type { Clock, Timer } from '../../../../src/io/clock.ts';
+import type { FrameConnection, FrameHandlers, Net } from '../../../../src/io/net.ts';
 
 /** Time advances only when the test says so; endTurn() runs deferred calls. */
 export class FakeClock implements Clock {

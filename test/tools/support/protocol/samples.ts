@@ -5,7 +5,7 @@ import {
   type Requests,
   type Responses,
   type SendOp,
-} from '../../../src/protocol/operations.ts';
+} from '../../../../src/protocol/operations.ts';
 
 /** One body for each operation, with all fields of its first version. Fields added later are optional and left out. */
 const route = { brokerName: 'a', term: 3, leader: 2, replicas: [{ replicaId: 1, endpoint: 'ws://h:7460' }] };

@@ -1,14 +1,14 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { freeBasePort } from '../../../src/cli/local/local-ports.ts';
-import { type BrokerConfig, readConfig } from '../../../src/config.ts';
-import type { Clock } from '../../../src/io/clock.ts';
-import { nodeIo } from '../../../src/io/node/io.ts';
-import type { EventFields, EventName } from '../../../src/metrics/events.ts';
-import { createLogger } from '../../../src/metrics/logger.ts';
-import { startServer } from '../../../src/server/start-server.ts';
-import type { Server } from '../../../src/server.ts';
+import { freeBasePort } from '../../../../src/cli/local/local-ports.ts';
+import { type BrokerConfig, readConfig } from '../../../../src/config.ts';
+import type { Clock } from '../../../../src/io/clock.ts';
+import { nodeIo } from '../../../../src/io/node/io.ts';
+import type { EventFields, EventName } from '../../../../src/metrics/events.ts';
+import { createLogger } from '../../../../src/metrics/logger.ts';
+import { startServer } from '../../../../src/server/start-server.ts';
+import type { Server } from '../../../../src/server.ts';
 
 const READY_POLL_MS = 5;
 

@@ -1,13 +1,13 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { hostPort } from '../../../src/base/host-port.ts';
-import { freeBasePort, httpGet, PORT_STRIDE } from '../../../src/cli/local/local-ports.ts';
-import { type BrokerConfig, resolveConfig } from '../../../src/config.ts';
-import { nodeIo } from '../../../src/io/node/io.ts';
-import { createLogger } from '../../../src/metrics/logger.ts';
-import { startServer } from '../../../src/server/start-server.ts';
-import type { Server } from '../../../src/server.ts';
+import { hostPort } from '../../../../src/base/host-port.ts';
+import { freeBasePort, httpGet, PORT_STRIDE } from '../../../../src/cli/local/local-ports.ts';
+import { type BrokerConfig, resolveConfig } from '../../../../src/config.ts';
+import { nodeIo } from '../../../../src/io/node/io.ts';
+import { createLogger } from '../../../../src/metrics/logger.ts';
+import { startServer } from '../../../../src/server/start-server.ts';
+import type { Server } from '../../../../src/server.ts';
 
 const READY_TIMEOUT_MS = 30_000;
 /**

@@ -1,16 +1,16 @@
-import type { DeadLetter } from '../../../src/client/admin/dead-letter.ts';
-import type { DeadLetters } from '../../../src/client/admin/dead-letters.ts';
-import type { Interceptor } from '../../../src/client/admin/group-port.ts';
-import type { ReplicaView } from '../../../src/client/admin/replicas.ts';
-import { assertApplied, TopicAdmin } from '../../../src/client/admin/topics/topic-admin.ts';
-import type { ReceivedMessage } from '../../../src/client/messages/message.ts';
-import type { Cluster } from '../../../src/dashboard/cluster.ts';
-import { Query } from '../../../src/dashboard/rows.ts';
-import { LedgerError } from '../../../src/protocol/errors.ts';
-import type { RaftStatus } from '../../../src/protocol/operations/replicas.ts';
-import { Op } from '../../../src/protocol/operations.ts';
-import { Perm } from '../../../src/protocol/perm.ts';
-import { BrokerGroups } from '../../tools/support/broker-groups.ts';
+import type { DeadLetter } from '../../../../src/client/admin/dead-letter.ts';
+import type { DeadLetters } from '../../../../src/client/admin/dead-letters.ts';
+import type { Interceptor } from '../../../../src/client/admin/group-port.ts';
+import type { ReplicaView } from '../../../../src/client/admin/replicas.ts';
+import { assertApplied, TopicAdmin } from '../../../../src/client/admin/topics/topic-admin.ts';
+import type { ReceivedMessage } from '../../../../src/client/messages/message.ts';
+import type { Cluster } from '../../../../src/dashboard/cluster.ts';
+import { Query } from '../../../../src/dashboard/rows.ts';
+import { LedgerError } from '../../../../src/protocol/errors.ts';
+import type { RaftStatus } from '../../../../src/protocol/operations/replicas.ts';
+import { Op } from '../../../../src/protocol/operations.ts';
+import { Perm } from '../../../../src/protocol/perm.ts';
+import { BrokerGroups } from '../broker-groups.ts';
 
 export const query = (fields: Record<string, string> = {}): Query => new Query(new URLSearchParams(fields));
 
