@@ -1,5 +1,6 @@
 import { type Budget, mapInSteps, type Task } from '../../base/task.ts';
 import type { RequestKey } from '../../protocol/request-key.ts';
+import type { AtFeatureLevel } from '../admin/settings/state/feature-level.ts';
 import { LevelOf } from '../admin/settings/state/feature-level.ts';
 import { putOfRecord, recordOfPut } from '../admin/topics/state/topic-records.ts';
 import type { Topics } from '../admin/topics/state/topics.ts';
@@ -56,10 +57,10 @@ export class ResultTable implements LargeStateTable {
   #size = 0;
   /** `usedMs` of the last client. */
   #lastMs = 0;
-  readonly #featureLevel: () => number;
+  readonly #tables: AtFeatureLevel;
 
-  constructor(featureLevel: () => number) {
-    this.#featureLevel = featureLevel;
+  constructor(tables: AtFeatureLevel) {
+    this.#tables = tables;
   }
 
   find({ client, number }: RequestKey): StoredResult | null {
@@ -76,7 +77,7 @@ export class ResultTable implements LargeStateTable {
    * @returns the answer of an earlier execution; null if the command is to be executed
    */
   begin({ client: id, number, open, redo }: Once, logTimeMs: number): StoredResult | typeof FORGOTTEN | null {
-    if (this.#featureLevel() >= LevelOf.lastingAnswers) this.#skipPause(logTimeMs);
+    if (this.#tables.featureLevel >= LevelOf.lastingAnswers) this.#skipPause(logTimeMs);
     this.#lastMs = logTimeMs;
     this.#expire(logTimeMs);
 

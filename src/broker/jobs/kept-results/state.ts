@@ -5,8 +5,8 @@ import type { AppliedEntry } from '../../../replica/types.ts';
 import { LevelOf } from '../../admin/settings/state/feature-level.ts';
 import type { TopicState, Topics } from '../../admin/topics/state/topics.ts';
 import { StateLimits } from '../../limits.ts';
-import type { MessageIdIndex } from '../../ports.ts';
 import type { CommandsIn } from '../../state/command.ts';
+import type { StateContext } from '../../state/state-context.ts';
 import {
   type CommandHandler,
   type CommandResult,
@@ -42,11 +42,10 @@ export interface Unpacked {
 }
 
 /** The parts of the broker state that the table uses. */
-interface Tables {
+interface Tables extends StateContext {
   readonly topics: Topics;
   readonly retentions: ExtendedRetentions;
   readonly segments: Pick<Segments, 'baseOf' | 'startPosition'>;
-  readonly featureLevel: number;
 }
 
 type Packed = readonly [
@@ -70,7 +69,6 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
   /** Called during apply. Not part of the state. */
   onLost: ((count: number, lost: LostResults) => void) | null = null;
   readonly #tables: Tables;
-  readonly #ids: () => MessageIdIndex;
   #unpacked: Unpacked[] = [];
   /** One past the position of the last result that was written while packing was off. */
   #skippedTo = 0;
@@ -78,9 +76,8 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
   /** By topic id and group: the results before this position are erased. It outlasts its group, as the results do. */
   readonly #erased = new Map<number, Map<string, number>>();
 
-  constructor(tables: Tables, ids: () => MessageIdIndex) {
+  constructor(tables: Tables) {
     this.#tables = tables;
-    this.#ids = ids;
   }
 
   /** In the order of their segments. */
@@ -147,7 +144,7 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
         last.count += count;
       }
     }
-    this.#ids().putKeys(LISTS_TOPIC_ID, hashes, position, logTimeMs);
+    this.#tables.ids.putKeys(LISTS_TOPIC_ID, hashes, position, logTimeMs);
   }
 
   handle(command: CommandsIn<typeof KEPT_RESULT_COMMANDS>, { position, logTimeMs }: AppliedEntry): CommandResult {

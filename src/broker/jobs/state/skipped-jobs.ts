@@ -1,10 +1,17 @@
+import type { AtFeatureLevel } from '../../admin/settings/state/feature-level.ts';
 import { LevelOf } from '../../admin/settings/state/feature-level.ts';
+import type { Topics } from '../../admin/topics/state/topics.ts';
 import { StateLimits } from '../../limits.ts';
 import type { PopQueue, PopQueueAddress } from '../pop/state/pop-queue.ts';
 import { type OffsetOf, RunTable } from './run-table.ts';
 
 /** A full table shrinks to this share of its limit. The work for that fits into a turn. */
 const SHRUNK_SHARE = 0.97;
+
+/** The parts of the broker state that the table uses. */
+interface Tables extends AtFeatureLevel {
+  readonly topics: Topics;
+}
 
 /**
  * The jobs that a group has passed although no handler has finished them. Finished jobs are the usual case, and cost
@@ -19,17 +26,17 @@ export class SkippedJobs {
   readonly forgotten: RunTable = new RunTable('forgottenEnds', LevelOf.skippedJobs);
   /** The part of `forgotten` in which jobs may have been removed. */
   readonly maybeRemoved: RunTable = new RunTable('forgottenRemovals', LevelOf.skippedJobs);
-  readonly tables: readonly RunTable[] = [this.jobs, this.forgotten, this.maybeRemoved];
-  readonly #minOffsetOf: OffsetOf;
-  readonly #featureLevel: () => number;
+  readonly parts: readonly RunTable[] = [this.jobs, this.forgotten, this.maybeRemoved];
+  readonly minOffsetOf: OffsetOf = ({ topicId, queueId }) =>
+    this.#tables.topics.queue(topicId, queueId)?.minOffset ?? 0;
+  readonly #tables: Tables;
 
-  constructor(minOffsetOf: OffsetOf, featureLevel: () => number) {
-    this.#minOffsetOf = minOffsetOf;
-    this.#featureLevel = featureLevel;
+  constructor(tables: Tables) {
+    this.#tables = tables;
   }
 
   get isRecording(): boolean {
-    return this.#featureLevel() >= LevelOf.skippedJobs;
+    return this.#tables.featureLevel >= LevelOf.skippedJobs;
   }
 
   add(place: PopQueueAddress, from: number, to: number = from + 1): void {
@@ -44,23 +51,23 @@ export class SkippedJobs {
 
   /** Frees the rows of the jobs that retention has deleted. */
   trimmed(): void {
-    for (const table of this.tables) table.deleteBelow(this.#minOffsetOf);
+    for (const table of this.parts) table.deleteBelow(this.minOffsetOf);
   }
 
   /** The ends of the jobs below `end` cannot be told. */
   forget(place: PopQueueAddress, end: number): void {
-    if (this.isRecording) this.forgotten.addRun(place, this.#minOffsetOf(place), end);
+    if (this.isRecording) this.forgotten.addRun(place, this.minOffsetOf(place), end);
   }
 
   /** The same, where some of those jobs were removed. */
   forgetRemovals(place: PopQueueAddress, end: number): void {
     this.forget(place, end);
-    if (this.isRecording) this.maybeRemoved.addRun(place, this.#minOffsetOf(place), end);
+    if (this.isRecording) this.maybeRemoved.addRun(place, this.minOffsetOf(place), end);
   }
 
   /** The group gets the jobs from this offset on again. */
   rewind(place: PopQueueAddress, offset: number): void {
-    for (const table of this.tables) table.deleteFrom(place, offset);
+    for (const table of this.parts) table.deleteFrom(place, offset);
   }
 
   /**
@@ -80,6 +87,6 @@ export class SkippedJobs {
 
   /** @param topicId of the only topic to drop; default: all */
   dropGroup(name: string, topicId?: number): void {
-    for (const table of this.tables) table.dropGroup(name, topicId);
+    for (const table of this.parts) table.dropGroup(name, topicId);
   }
 }

@@ -11,6 +11,7 @@
  * With priorities or fairness, the two can take turns (parts.ts). The borrower ends its turn by asking again with its
  * next ticket. A lender without due jobs grants that at once; any other first takes a turn of its own.
  */
+
 import { openPlaces } from '../../../protocol/open-places.ts';
 import { LevelOf } from '../../admin/settings/state/feature-level.ts';
 import { placeOf } from '../../admin/topics/state/topic-records.ts';
@@ -18,6 +19,7 @@ import type { TopicState, Topics } from '../../admin/topics/state/topics.ts';
 import { type GroupControls, isUnbounded } from '../../jobs/controls/state/group-controls.ts';
 import type { GroupLimit } from '../../jobs/controls/state/limit-share.ts';
 import type { CommandsIn } from '../../state/command.ts';
+import type { StateContext } from '../../state/state-context.ts';
 import { type CommandHandler, type CommandResult, resultOf, type StateTable } from '../../state/state-table.ts';
 import type { LOAN_COMMANDS } from './commands.ts';
 
@@ -50,8 +52,8 @@ export const loanKey = (topicId: number, group: string): string => `${topicId} $
 
 const NO_LOANS: readonly Loan[] = [];
 
-interface LoanPorts {
-  readonly brokerName: string;
+/** The parts of the broker state that the table uses. */
+interface Tables extends StateContext {
   readonly topics: Topics;
   readonly controls: GroupControls;
 }
@@ -60,14 +62,12 @@ interface LoanPorts {
 export class Loans implements StateTable, CommandHandler<typeof LOAN_COMMANDS> {
   readonly name = 'loans';
   readonly level = LevelOf.loans;
-  readonly #ports: LoanPorts;
-  readonly #groupChanged: (group: string) => void;
+  readonly #tables: Tables;
   /** By loanKey(). */
   readonly #loans = new Map<string, readonly Loan[]>();
 
-  constructor(ports: LoanPorts, groupChanged: (group: string) => void) {
-    this.#ports = ports;
-    this.#groupChanged = groupChanged;
+  constructor(tables: Tables) {
+    this.#tables = tables;
   }
 
   get isEmpty(): boolean {
@@ -84,7 +84,7 @@ export class Loans implements StateTable, CommandHandler<typeof LOAN_COMMANDS> {
 
   handle({ type: _, isEnded, version, ...loan }: CommandsIn<typeof LOAN_COMMANDS>): CommandResult {
     const known = this.of(loan.topicId, loan.group).find(({ borrower }) => borrower === loan.borrower);
-    const isCurrent = this.#ports.topics.withId(loan.topicId)?.version === version && this.#mayLend(loan);
+    const isCurrent = this.#tables.topics.withId(loan.topicId)?.version === version && this.#mayLend(loan);
     if (!isCurrent) return resultOf('FENCED');
     if (known !== undefined && compareTickets(loan, known) <= 0) return resultOf('FENCED');
 
@@ -93,8 +93,8 @@ export class Loans implements StateTable, CommandHandler<typeof LOAN_COMMANDS> {
   }
 
   #mayLend({ topicId, borrower }: Loan): boolean {
-    const topic = this.#ports.topics.withId(topicId);
-    if (topic === undefined || lenderOf(topic) !== this.#ports.brokerName) return false;
+    const topic = this.#tables.topics.withId(topicId);
+    if (topic === undefined || lenderOf(topic) !== this.#tables.brokerName) return false;
     return placeOf(topic.placement, borrower) !== undefined;
   }
 
@@ -112,11 +112,11 @@ export class Loans implements StateTable, CommandHandler<typeof LOAN_COMMANDS> {
    * begins with a loan
    */
   topicChanged(topic: TopicState, hasMoved: boolean): void {
-    const { brokerName, controls } = this.#ports;
+    const { brokerName, controls } = this.#tables;
     for (const loan of this.all()) {
       if (loan.topicId !== topic.id || this.#mayLend(loan)) continue;
       this.#set(loan, true);
-      this.#groupChanged(loan.group);
+      this.#tables.listener?.onGroupChanged(loan.group);
     }
 
     if (!hasMoved || lenderOf(topic) !== brokerName) return;

@@ -1,5 +1,5 @@
 import { LevelOf } from '../../admin/settings/state/feature-level.ts';
-import type { TopicState } from '../../admin/topics/state/topics.ts';
+import type { TopicState, Topics } from '../../admin/topics/state/topics.ts';
 import { StateLimits } from '../../limits.ts';
 import type { CommandsIn } from '../../state/command.ts';
 import { type CommandHandler, type CommandResult, resultOf, type StateTable } from '../../state/state-table.ts';
@@ -8,6 +8,11 @@ import type { IMPORT_COMMANDS } from './commands.ts';
 type Row = readonly [topicId: number, digest: string, startedMs: number, layout: number, isFinished: boolean];
 
 const keyOf = (topicId: number, digest: string): string => `${topicId} ${digest}`;
+
+/** The parts of the broker state that the table uses. */
+interface Tables {
+  readonly topics: Topics;
+}
 
 /**
  * The last run of each import into a topic. Producer states recognise a repeated batch only for a day, so this table
@@ -18,15 +23,15 @@ export class Imports implements StateTable, CommandHandler<typeof IMPORT_COMMAND
   readonly level = LevelOf.importRecords;
   /** In the order of their last change, which decides the row that is dropped next. */
   readonly #rows = new Map<string, Row>();
-  readonly #hasTopic: (topicId: number) => boolean;
+  readonly #tables: Tables;
 
-  constructor(hasTopic: (topicId: number) => boolean) {
-    this.#hasTopic = hasTopic;
+  constructor(tables: Tables) {
+    this.#tables = tables;
   }
 
   handle(command: CommandsIn<typeof IMPORT_COMMANDS>): CommandResult {
     const { topicId, digest } = command;
-    if (!this.#hasTopic(topicId)) return resultOf('TOPIC_NOT_FOUND');
+    if (this.#tables.topics.withId(topicId) === undefined) return resultOf('TOPIC_NOT_FOUND');
 
     const key = keyOf(topicId, digest);
     if (command.replaces) this.#rows.delete(key);

@@ -2,16 +2,17 @@ import type { AppliedEntry } from '../../../replica/types.ts';
 import { LevelOf } from '../../admin/settings/state/feature-level.ts';
 import type { ForeignTopics } from '../../admin/topics/state/foreign-topics.ts';
 import type { CommandIn, CommandsIn } from '../../state/command.ts';
+import type { StateContext } from '../../state/state-context.ts';
 import type { CommandHandler, CommandResult, StateTable } from '../../state/state-table.ts';
 import type { Groups } from '../../streams/groups/state/groups.ts';
 import type { OffsetShift } from '../shift/state.ts';
 import type { ARCHIVE_COMMANDS } from './commands.ts';
 
-interface ArchiveStatePorts {
+/** The parts of the broker state that the table uses. */
+interface Tables extends StateContext {
   readonly groups: Groups;
   readonly shift: OffsetShift;
   readonly foreignTopics: ForeignTopics;
-  groupChanged(group: string): void;
   /** From this entry on, tokens exceed all that another log may have given out. */
   raiseTokens(entry: AppliedEntry): void;
 }
@@ -20,7 +21,7 @@ interface ArchiveStatePorts {
 export class ArchiveState implements StateTable, CommandHandler<typeof ARCHIVE_COMMANDS> {
   readonly name = 'archive';
   readonly level = LevelOf.archive;
-  readonly #ports: ArchiveStatePorts;
+  readonly #tables: Tables;
   /** Names this line of the log in the archive; 0: it has no name yet. */
   historyId = 0;
   /**
@@ -41,8 +42,8 @@ export class ArchiveState implements StateTable, CommandHandler<typeof ARCHIVE_C
    */
   isDrill = false;
 
-  constructor(ports: ArchiveStatePorts) {
-    this.#ports = ports;
+  constructor(tables: Tables) {
+    this.#tables = tables;
   }
 
   handle(command: CommandsIn<typeof ARCHIVE_COMMANDS>, entry: AppliedEntry): CommandResult {
@@ -53,7 +54,7 @@ export class ArchiveState implements StateTable, CommandHandler<typeof ARCHIVE_C
         break;
       case 'drillBegin':
         this.isDrill = true;
-        this.#ports.foreignTopics.clear();
+        this.#tables.foreignTopics.clear();
         break;
       case 'restored':
         this.#continueAt(entry, true);
@@ -71,9 +72,9 @@ export class ArchiveState implements StateTable, CommandHandler<typeof ARCHIVE_C
         break;
       case 'takenBack':
         if (this.supersededBy > 0) this.#takeBack(command, entry);
-        return { error: 0, results: [this.#ports.shift.current] };
+        return { error: 0, results: [this.#tables.shift.current] };
       case 'offsetsKept':
-        this.#ports.shift.keepUntil(command.term);
+        this.#tables.shift.keepUntil(command.term);
         break;
       case 'resume':
         if (this.isHeld) this.#resume(entry.logTimeMs);
@@ -87,21 +88,21 @@ export class ArchiveState implements StateTable, CommandHandler<typeof ARCHIVE_C
     this.isHeld ||= isHeld;
     if (isHeld) this.restoredToMs = logTimeMs;
     // A member that still runs is ahead of the log. When it joins again, it continues at the restored offsets.
-    for (const group of this.#ports.groups.endMemberships(index)) this.#ports.groupChanged(group);
+    for (const group of this.#tables.groups.endMemberships(index)) this.#tables.listener?.onGroupChanged(group);
   }
 
   #takeBack({ generation, keepsOffsets }: CommandIn<typeof ARCHIVE_COMMANDS, 'takenBack'>, entry: AppliedEntry): void {
     this.generation = generation;
     this.supersededBy = 0;
-    if (!keepsOffsets) this.#ports.shift.fork(entry.logTimeMs);
-    this.#ports.raiseTokens(entry);
+    if (!keepsOffsets) this.#tables.shift.fork(entry.logTimeMs);
+    this.#tables.raiseTokens(entry);
   }
 
   #resume(logTimeMs: number): void {
     this.isHeld = false;
     this.resumedAtMs = logTimeMs;
     // The time since the restored entry does not count as idle.
-    for (const name of this.#ports.groups.names()) this.#ports.groups.used(name, logTimeMs);
+    for (const name of this.#tables.groups.names()) this.#tables.groups.used(name, logTimeMs);
   }
 
   /** The log continues from an earlier point, so the archive may have other entries at the same indexes. */

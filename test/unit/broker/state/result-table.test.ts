@@ -7,8 +7,8 @@ import { FORGOTTEN, ResultTable } from '../../../../src/broker/state/result-tabl
 import { packedForm } from '../../../tools/support/packed-form.ts';
 
 const NO_TOPICS = {} as Topics;
-const newestTable = () => new ResultTable(() => NEWEST_FEATURE_LEVEL);
-const tableOfLevel12 = () => new ResultTable(() => 12);
+const newestTable = () => new ResultTable({ featureLevel: NEWEST_FEATURE_LEVEL });
+const tableOfLevel12 = () => new ResultTable({ featureLevel: 12 });
 
 function once(client: number, number: number, open = 1, redo = false): Once {
   return {

@@ -197,3 +197,8 @@ export function assertLevelKnown(level: number, newest: number, what: string): v
     `${what} needs feature level ${level}, but this release supports only ${newest}: the broker group was upgraded, start the newer release`,
   );
 }
+
+/** The state machine, as seen by a table that needs nothing else from it. */
+export interface AtFeatureLevel {
+  readonly featureLevel: number;
+}

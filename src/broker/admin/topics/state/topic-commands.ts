@@ -3,37 +3,43 @@ import type { ErrorCode } from '../../../../protocol/errors.ts';
 import { keyLayoutOf } from '../../../../protocol/open-places.ts';
 import type { AppliedEntry } from '../../../../replica/types.ts';
 import type { TopicRecord } from '../../../../routing/records.ts';
+import type { Loans } from '../../../rescaling/loans/state.ts';
+import type { KeyMoves } from '../../../rescaling/moves/state/key-moves.ts';
+import type { QueueMoves } from '../../../rescaling/moves/state/moves.ts';
+import type { Seals } from '../../../rescaling/seals/state/seals.ts';
 import type { CommandsIn } from '../../../state/command.ts';
 import type { CommandOf } from '../../../state/commands.ts';
+import type { StateContext } from '../../../state/state-context.ts';
 import { type CommandHandler, type CommandResult, resultOf } from '../../../state/state-table.ts';
 import type { AssignableTopic } from '../../../streams/groups/state/assignment/assign.ts';
+import type { Groups } from '../../../streams/groups/state/groups.ts';
+import { LevelOf } from '../../settings/state/feature-level.ts';
 import type { TOPIC_COMMANDS } from './commands.ts';
+import type { PastTopics } from './past-topics.ts';
 import { isChange, recordFault, recordOfPut, versionAfter } from './topic-records.ts';
 import { recordOf, type TopicState, type Topics } from './topics.ts';
 
-/** The parts of the state that topic commands depend on. */
-export interface TopicPorts {
+/** The parts of the broker state that the commands use. */
+interface Tables extends StateContext {
   readonly topics: Topics;
-  /** Removes the topic's data from all other tables. */
-  drop(topic: TopicState, index: number): void;
-  /** The tombstone, or the retained record, of a topic is no longer needed. */
-  forgotten(record: TopicRecord): void;
-  /** @param topicId the topic's id in this group; 0: it is not here */
-  changed(record: TopicRecord, topicId: number, index: number): void;
-  /** The topic's new record gives some keys another queue. */
-  keysMoved(topic: TopicState): void;
-  /** Does the long work of drop() and changed() ahead. @param after undefined: the topic will not be here */
-  prepare(name: string, after: AssignableTopic | undefined, index: number, budget: Budget): Task;
+  readonly pastTopics: PastTopics;
+  readonly groups: Groups;
+  readonly moves: QueueMoves;
+  readonly keyMoves: KeyMoves;
+  readonly seals: Seals;
+  readonly loans: Loans;
+  dropTopic(topic: TopicState, index: number): void;
+  prepareTopic(name: string, after: AssignableTopic | undefined, index: number, budget: Budget): Task;
 }
 
 /**
  * Applies commands that create, change and delete topics: those of this broker group alone, and cluster-wide records.
  */
 export class TopicCommands implements CommandHandler<typeof TOPIC_COMMANDS> {
-  readonly #ports: TopicPorts;
+  readonly #tables: Tables;
 
-  constructor(ports: TopicPorts) {
-    this.#ports = ports;
+  constructor(tables: Tables) {
+    this.#tables = tables;
   }
 
   handle(command: CommandsIn<typeof TOPIC_COMMANDS>, { index }: AppliedEntry): CommandResult {
@@ -45,19 +51,19 @@ export class TopicCommands implements CommandHandler<typeof TOPIC_COMMANDS> {
       case 'topicPut':
       case 'topicChange':
       case 'priorityTopicPut':
-        return resultOf(this.#put(this.#ports.topics.withPriorities(recordOfPut(command)), index, isChange(command)));
+        return resultOf(this.#put(this.#tables.topics.withPriorities(recordOfPut(command)), index, isChange(command)));
       case 'topicMerge':
         return resultOf(this.#merge(command, index));
       case 'topicForget': {
-        const forgotten = this.#ports.topics.forget(command.name, command.incarnation, command.version);
-        if (forgotten !== null) this.#ports.forgotten(forgotten);
+        const forgotten = this.#tables.topics.forget(command.name, command.incarnation, command.version);
+        if (forgotten !== null) this.#remember(forgotten);
         return { error: 0, results: [Number(forgotten !== null)] };
       }
     }
   }
 
   prepare(command: CommandsIn<typeof TOPIC_COMMANDS>, index: number, budget: Budget): Task | null {
-    const { topics } = this.#ports;
+    const { topics } = this.#tables;
     const { name } = command;
     switch (command.type) {
       case 'topicCreate':
@@ -70,14 +76,14 @@ export class TopicCommands implements CommandHandler<typeof TOPIC_COMMANDS> {
         return this.#prepareChange({ name, placement }, index, budget);
       }
       case 'topicDelete':
-        return this.#ports.prepare(name, undefined, index, budget);
+        return this.#tables.prepareTopic(name, undefined, index, budget);
       case 'topicPut':
       case 'topicChange':
       case 'priorityTopicPut': {
         const record = topics.withPriorities(recordOfPut(command));
         const verdict = recordFault(record) ?? topics.verdict(record, isChange(command));
         if (verdict === 'make' || verdict === 'change') return this.#prepareChange(record, index, budget);
-        return verdict === 'drop' ? this.#ports.prepare(name, undefined, index, budget) : null;
+        return verdict === 'drop' ? this.#tables.prepareTopic(name, undefined, index, budget) : null;
       }
       case 'topicMerge':
       case 'topicForget':
@@ -86,12 +92,12 @@ export class TopicCommands implements CommandHandler<typeof TOPIC_COMMANDS> {
   }
 
   *#prepareChange(after: AssignableTopic, index: number, budget: Budget): Task {
-    yield* this.#ports.topics.prepareQueues(after.name, after.placement, budget);
-    yield* this.#ports.prepare(after.name, after, index, budget);
+    yield* this.#tables.topics.prepareQueues(after.name, after.placement, budget);
+    yield* this.#tables.prepareTopic(after.name, after, index, budget);
   }
 
   #apply(command: CommandOf<'topicCreate' | 'topicUpdate' | 'topicDelete'>, index: number): ErrorCode | null {
-    const { topics } = this.#ports;
+    const { topics } = this.#tables;
     const before = topics.named(command.name);
     let error: ErrorCode | null = null;
     // Internal topics (retries, dead letters, delayed messages) belong to the broker group; clients may not change
@@ -103,45 +109,65 @@ export class TopicCommands implements CommandHandler<typeof TOPIC_COMMANDS> {
     else this.#drop(before, endOf(before), index);
     if (error !== null) return error;
     const after = topics.named(command.name);
-    if (after !== undefined) this.#ports.changed(recordOf(after), after.id, index);
-    else if (before !== undefined) this.#ports.changed(endOf(before), before.id, index);
+    if (after !== undefined) this.#changed(recordOf(after), after.id, index);
+    else if (before !== undefined) this.#changed(endOf(before), before.id, index);
     return null;
   }
 
   #put(record: TopicRecord, index: number, isKnown: boolean): ErrorCode | null {
-    const { topics } = this.#ports;
+    const { topics, moves, featureLevel, logTimeMs } = this.#tables;
     const verdict = recordFault(record) ?? topics.verdict(record, isKnown);
     const before = topics.named(record.name);
     if (verdict === 'make' || verdict === 'change') {
       const movesKeys =
         before === undefined ? record.version > 1 : keyLayoutOf(before.placement) !== keyLayoutOf(record.placement);
       topics.put(record);
-      if (movesKeys) this.#ports.keysMoved(topics.named(record.name) as TopicState);
+      if (movesKeys && featureLevel >= LevelOf.formerHomesOfKeys) {
+        moves.keysMoved(topics.named(record.name) as TopicState, logTimeMs);
+      }
     } else if (verdict === 'drop') {
       if (before !== undefined) this.#drop(before, record, index);
       else topics.addTombstone(record);
     } else return verdict === 'done' ? null : verdict;
-    this.#ports.changed(record, before?.id ?? topics.named(record.name)?.id ?? 0, index);
+    this.#changed(record, before?.id ?? topics.named(record.name)?.id ?? 0, index);
     return null;
   }
 
   #merge(command: CommandOf<'topicMerge'>, index: number): ErrorCode | null {
-    const { topics } = this.#ports;
+    const { topics } = this.#tables;
     const topic = topics.named(command.name);
     const change = topics.withPriorities({ ...recordOfPut(command), incarnation: command.replaces });
     const isChangeHere = (recordFault(change) ?? topics.verdict(change, true)) === 'change';
     if (topic === undefined || !isChangeHere || topic.incarnation === command.incarnation) return 'TOPIC_CONFLICT';
 
     // The former incarnation's end is not announced: broker groups that still have it would delete their messages.
-    this.#ports.forgotten(recordOf(topic));
+    this.#remember(recordOf(topic));
     topic.incarnation = command.incarnation;
     return this.#put({ ...change, incarnation: command.incarnation }, index, true);
   }
 
   #drop(topic: TopicState, record: TopicRecord, index: number): void {
-    this.#ports.drop(topic, index);
-    this.#ports.topics.delete(topic);
-    this.#ports.topics.addTombstone(record);
+    this.#tables.dropTopic(topic, index);
+    this.#tables.topics.addTombstone(record);
+  }
+
+  /** Called when the tombstone, or the retained record, of a topic is no longer needed. */
+  #remember(record: TopicRecord): void {
+    if (this.#tables.featureLevel >= LevelOf.pastTopics) this.#tables.pastTopics.remember(record);
+  }
+
+  /** @param topicId the topic's id in this broker group; 0: it is not here */
+  #changed(record: TopicRecord, topicId: number, index: number): void {
+    const { topics, groups, keyMoves, loans, seals, listener } = this.#tables;
+    const topic = topics.named(record.name);
+    if (topic !== undefined) {
+      loans.topicChanged(topic, seals.topicChanged(topic));
+      keyMoves.topicChanged(topic);
+    }
+    const changedGroups = groups.topicChanged(record.name, index);
+
+    listener?.onTopicChanged(record, topicId, index);
+    for (const group of changedGroups) listener?.onGroupChanged(group);
   }
 }
 

@@ -15,6 +15,7 @@ import type { CommandOf } from '../../../state/commands.ts';
 import type { RetainedQueue } from '../../../storage/retention/extended/state/retained-queue.ts';
 import type { RetainedUnit } from '../../../storage/retention/extended/state/retained-unit.ts';
 import { Gaps } from '../../../storage/retention/gaps/state/gaps.ts';
+import type { AtFeatureLevel } from '../../settings/state/feature-level.ts';
 import { LevelOf } from '../../settings/state/feature-level.ts';
 import { permOf, placeOf, sameRecord, versionAfter } from './topic-records.ts';
 
@@ -231,6 +232,13 @@ export function recordOf(topic: TopicState): TopicRecord {
   };
 }
 
+/** The parts of the broker state that the table uses. */
+interface Tables extends AtFeatureLevel {
+  readonly brokerName: string;
+  /** The records of topics that have ended here. */
+  readonly pastTopics: { has(record: TopicRecord): boolean };
+}
+
 /**
  * The topics of this broker group and their queues.
  *
@@ -245,8 +253,7 @@ export class Topics {
    * record from bringing the topic back.
    */
   readonly #gone = new Map<string, TopicRecord>();
-  readonly #isPast: (record: TopicRecord) => boolean;
-  readonly #featureLevel: () => number;
+  readonly #tables: Tables;
   readonly #byName = new Map<string, TopicState>();
   readonly #byId = new Map<number, TopicState>();
   #hidden: readonly TopicState[] = [];
@@ -255,22 +262,15 @@ export class Topics {
   nextTopicId = 1;
   queueCount = 0;
 
-  /** @param isPast whether the record describes a topic that has ended here (past-topics.ts) */
-  constructor(
-    store: QueueStore,
-    brokerName: string,
-    isPast: (record: TopicRecord) => boolean,
-    featureLevel: () => number,
-  ) {
-    this.#featureLevel = featureLevel;
+  constructor(store: QueueStore, tables: Tables) {
+    this.#tables = tables;
     this.#store = store;
-    this.#isPast = isPast;
-    this.#brokerName = brokerName;
+    this.#brokerName = tables.brokerName;
   }
 
   /** Whether a record can change the type of a topic. Replicas of earlier releases refuse that when they apply it. */
   get changesType(): boolean {
-    return this.#featureLevel() >= LevelOf.topicTypeChanges;
+    return this.#tables.featureLevel >= LevelOf.topicTypeChanges;
   }
 
   /** The record of a topic that this group no longer has; null when none is retained. */
@@ -432,7 +432,7 @@ export class Topics {
         return (record.version < old.version && !isKnown) || sameRecord(record, old) ? 'done' : 'TOPIC_CONFLICT';
     }
     if (topic === undefined) {
-      if (old === null && this.#isPast(record)) return 'TOPIC_NOT_FOUND';
+      if (old === null && this.#tables.pastTopics.has(record)) return 'TOPIC_NOT_FOUND';
       // The topic was deleted, and all groups know it. A late change must not create it again, empty.
       if (isKnown && old === null) return record.deleted ? 'done' : 'TOPIC_NOT_FOUND';
       // A deletion is recorded even if the topic was never here: it blocks older records that arrive late, and other

@@ -8,11 +8,13 @@ import {
   type TopicLimit,
 } from '../../../../protocol/operations/group-controls.ts';
 import type { AppliedEntry } from '../../../../replica/types.ts';
+import type { AtFeatureLevel } from '../../../admin/settings/state/feature-level.ts';
 import { LevelOf } from '../../../admin/settings/state/feature-level.ts';
-import type { TopicState } from '../../../admin/topics/state/topics.ts';
+import type { TopicState, Topics } from '../../../admin/topics/state/topics.ts';
 import { StateLimits } from '../../../limits.ts';
 import type { CommandIn, CommandsIn } from '../../../state/command.ts';
 import { type CommandHandler, type CommandResult, resultOf, type StateTable } from '../../../state/state-table.ts';
+import type { Groups } from '../../../streams/groups/state/groups.ts';
 import { type CONTROL_COMMANDS, UNCHANGED } from './commands.ts';
 import { type GroupLimit, LimitShare } from './limit-share.ts';
 import { hasKeyAmounts, type PackedOwnLimit, packOwnLimit, unpackOwnLimit, withOwnLimit } from './own-limits.ts';
@@ -46,11 +48,10 @@ export type LimitCommand = CommandIn<
 const NONE: Controls = { settings: {}, pause: null, limits: new Map() };
 const UNLIMITED: KeyLimit = { concurrency: 0, messages: 0, perMs: 1_000 };
 
-export interface ControlPorts {
-  featureLevel(): number;
-  hasTopic(topic: string): boolean;
-  /** Whether the group has members, which own its queues. Limits apply only to pops. */
-  hasMembers(group: string): boolean;
+/** The parts of the broker state that the table uses. */
+interface Tables extends AtFeatureLevel {
+  readonly topics: Topics;
+  readonly groups: Groups;
 }
 
 type PackedSettings = readonly [maxAttempts: number, retryDelaysMs: readonly number[], order: GroupOrder | ''];
@@ -84,13 +85,13 @@ export class GroupControls implements StateTable, CommandHandler<typeof CONTROL_
   readonly level = LevelOf.groupControls;
   /** Called during apply, for each change except the charge of a delivery. */
   onChange: ((group: string) => void) | null = null;
-  readonly #ports: ControlPorts;
+  readonly #tables: Tables;
   readonly #byGroup = new Map<string, Controls>();
   /** The own limit of a key counts like that of a group. */
   #limitCount = 0;
 
-  constructor(ports: ControlPorts) {
-    this.#ports = ports;
+  constructor(tables: Tables) {
+    this.#tables = tables;
   }
 
   /** Pulls and pops ask this, so it makes no look-up while the table is empty. */
@@ -178,15 +179,16 @@ export class GroupControls implements StateTable, CommandHandler<typeof CONTROL_
   #limit(group: string, limit: GroupLimit, old: Controls, logTimeMs: number): ErrorCode | null {
     const { topic } = limit;
     if (isUnbounded(limit) && limit.perKey === undefined) return this.#put(group, withoutLimit(old, topic));
-    if (!this.#ports.hasTopic(topic)) return 'TOPIC_NOT_FOUND';
-    if (this.#ports.hasMembers(group)) return 'GROUP_MODE_CONFLICT';
+    if (this.#tables.topics.named(topic) === undefined) return 'TOPIC_NOT_FOUND';
+    // Members own the queues of their group, and limits apply only to pops.
+    if ((this.#tables.groups.named(group)?.members.size ?? 0) > 0) return 'GROUP_MODE_CONFLICT';
     const before = old.limits.get(topic);
     const grows = before === undefined || ownCountOf(limit) > ownCountOf(before.limit);
     const isFull = this.#limitCount >= StateLimits.maxGroupLimits || ownCountOf(limit) > MAX_OWN_LIMITS;
     if (grows && isFull) return 'TOO_MANY';
 
     const share =
-      before?.changedTo(limit, logTimeMs, this.#ports.featureLevel() >= LevelOf.rateChangeWithoutBurst) ??
+      before?.changedTo(limit, logTimeMs, this.#tables.featureLevel >= LevelOf.rateChangeWithoutBurst) ??
       new LimitShare(limit);
     return this.#put(group, { ...old, limits: new Map(old.limits).set(topic, share) });
   }

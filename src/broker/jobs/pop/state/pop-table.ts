@@ -9,11 +9,11 @@ import { copyWithoutTopic, removeTopicOfGroups, type WithoutTopic } from '../../
 import type { QueueState, TopicState, Topics } from '../../../admin/topics/state/topics.ts';
 import { queueKey } from '../../../admin/topics/state/topics.ts';
 import { StateLimits } from '../../../limits.ts';
-import type { DeliveryReference } from '../../../sending/references/state/delivery.ts';
 import type { CommandsIn } from '../../../state/command.ts';
 import type { CommandOf } from '../../../state/commands.ts';
 import { CapturedTable } from '../../../state/packed-writer.ts';
 import { PreparedDrop } from '../../../state/prepared-drop.ts';
+import type { StateContext } from '../../../state/state-context.ts';
 import {
   type CommandHandler,
   type CommandResult,
@@ -22,8 +22,10 @@ import {
   refused,
 } from '../../../state/state-table.ts';
 import type { Tokens } from '../../../state/tokens.ts';
+import { type Groups, isClaimed } from '../../../streams/groups/state/groups.ts';
 import type { DeadLetterReasons } from '../../../streams/retries/state/dead-letter-reasons.ts';
 import type { JobJournal } from '../../events/state/journal.ts';
+import type { ProgressTopics } from '../../notes/state/progress-topics.ts';
 import { finishHash } from '../../state/finish-hash.ts';
 import { RemovedJobs } from '../../state/removed-jobs.ts';
 import { SkippedJobs } from '../../state/skipped-jobs.ts';
@@ -43,25 +45,13 @@ import { type PackedPopQueue, PopQueue, type PopQueueAddress, placeOf } from './
 import { WaitingRoom } from './waiting-room.ts';
 
 /** The parts of the broker state that the table uses. */
-export interface PopState {
+interface Tables extends StateContext {
   readonly topics: Topics;
+  readonly groups: Groups;
   readonly tokens: Tokens;
-  readonly reasons: DeadLetterReasons;
-  featureLevel(): number;
-  /** Whether members or locks claim the queues of the group. Such a group cannot pop. */
-  isClaimed(group: string): boolean;
-  committedOffset(group: string, topicId: number, queueId: number): number | undefined;
-  /**
-   * Commits an offset: where members would continue, and from where the group's lag is counted.
-   * @returns an error, or null
-   */
-  setOffset(group: string, topicId: number, queueId: number, offset: number): ErrorCode | null;
-  placeReference(reference: DeliveryReference, position: number, logTimeMs: number): number;
-  /** Lets the key index of a topic find an entry. */
-  indexKey(topicId: number, hash: number, entry: AppliedEntry): void;
-  /** Called when a replaced job was removed, which may have held up others. */
-  onReplaced(topicId: number, group: string): void;
-  mayHaveProgress(topicId: number): boolean;
+  readonly pop: PopTable;
+  readonly deadLetterReasons: DeadLetterReasons;
+  readonly progressTopics: ProgressTopics;
   readonly journal: JobJournal;
 }
 
@@ -92,17 +82,9 @@ const withIds = (queue: PopQueue | undefined, ids: readonly number[]): Checkpoin
 export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMMANDS> {
   readonly name = 'pop';
   /** These two are saved as tables of their own. */
-  readonly skipped: SkippedJobs = new SkippedJobs(
-    (place) => this.#minOffsetOf(place),
-    () => this.#state.featureLevel(),
-  );
-  readonly removed: RemovedJobs = new RemovedJobs({
-    skipped: this.skipped,
-    cursorOf: ({ group, topicId, queueId }) => this.cursor(group, topicId, queueId, 0),
-    minOffsetOf: (place) => this.#minOffsetOf(place),
-    featureLevel: () => this.#state.featureLevel(),
-  });
-  readonly room: WaitingRoom = new WaitingRoom(() => this.#state.featureLevel());
+  readonly skipped: SkippedJobs;
+  readonly removed: RemovedJobs;
+  readonly room: WaitingRoom;
   /** Notified of each new checkpoint. */
   onInvisible: ((group: string, untilMs: number) => void) | null = null;
   /** Notified of each job that falls asleep. */
@@ -114,7 +96,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
   /** Counts the changes after which finished messages may come again. No part of the state. */
   resets = 0;
   readonly journal: JobJournal;
-  readonly #state: PopState;
+  readonly #tables: Tables;
   #byGroup = new Map<string, Map<number, PopQueue>>();
   readonly #index = new CheckpointIndex();
   /** Replaced jobs whose last attempt the present command has ended. It is empty between commands. */
@@ -123,9 +105,12 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
   #checkpoints = 0;
   readonly #prepared = new PreparedDrop<WithoutTopic<PopQueue>>();
 
-  constructor(state: PopState) {
-    this.#state = state;
-    this.journal = state.journal;
+  constructor(tables: Tables) {
+    this.#tables = tables;
+    this.journal = tables.journal;
+    this.skipped = new SkippedJobs(tables);
+    this.removed = new RemovedJobs(tables);
+    this.room = new WaitingRoom(tables);
   }
 
   /** Pairs of group and queue. */
@@ -191,14 +176,14 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
    * the first retained message, and never in a gap.
    */
   cursor(group: string, topicId: number, queueId: number, initial: number): number {
-    const stored = this.#state.topics.queue(topicId, queueId);
+    const stored = this.#tables.topics.queue(topicId, queueId);
     const cursor =
-      this.queue(group, topicId, queueId)?.cursor ?? this.#state.committedOffset(group, topicId, queueId) ?? initial;
+      this.queue(group, topicId, queueId)?.cursor ?? this.#committedOffset(group, topicId, queueId) ?? initial;
     return stored?.gaps.skip(Math.max(cursor, stored.minOffset)) ?? cursor;
   }
 
-  #minOffsetOf({ topicId, queueId }: PopQueueAddress): number {
-    return this.#state.topics.queue(topicId, queueId)?.minOffset ?? 0;
+  #committedOffset(group: string, topicId: number, queueId: number): number | undefined {
+    return this.#tables.groups.named(group)?.offsets.get(queueKey(topicId, queueId));
   }
 
   /** Whether the group has passed a message, and will not get it again. */
@@ -215,7 +200,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     for (let next = this.#outdated.pop(); next !== undefined; next = this.#outdated.pop()) {
       const [{ group, topicId, queueId }, offset] = next;
       this.removeJob({ type: 'popRevoke', group, topicId, queueId, offset }, entry);
-      this.#state.onReplaced(topicId, group);
+      this.#tables.listener?.onJobReplaced(topicId, group);
     }
     return result;
   }
@@ -280,7 +265,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     queue.lastDeliveryMs = entry.logTimeMs;
     if (queue.cursor > (queue.watcher?.expectsTakesTo ?? 0)) this.unwatch(queue);
     const delivery = this.#delivery(Phase.held, entry.logTimeMs, 0);
-    const id = this.#state.tokens.of(entry.index);
+    const id = this.#tables.tokens.of(entry.index);
     const taken = new Checkpoint(id, from, count, entry.logTimeMs + invisibleMs, 0, delivery);
     this.#put(queue, taken);
     const passed = [...this.removed.between(queue, from, queue.cursor)];
@@ -294,7 +279,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
 
   /** A group meets gaps if it is new, has moved back, or has removed old jobs. */
   #gapsIn({ topicId, queueId }: PopQueue, from: number, to: number): Iterable<readonly [start: number, end: number]> {
-    const gaps = this.#state.topics.queue(topicId, queueId)?.gaps;
+    const gaps = this.#tables.topics.queue(topicId, queueId)?.gaps;
     return gaps === undefined || gaps.end <= from ? [] : gaps.between(from, to);
   }
 
@@ -317,9 +302,9 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
 
   /** @returns the queue whose cursor the command may move. It is made if the group has not popped it before */
   #atCursor({ type, group, topicId, queueId, from, count }: CommandOf<'popTake' | 'popLook'>): PopQueue | ErrorCode {
-    const stored = this.#state.topics.queue(topicId, queueId);
+    const stored = this.#tables.topics.queue(topicId, queueId);
     if (stored === undefined) return 'QUEUE_NOT_FOUND';
-    if (this.#state.isClaimed(group)) return 'GROUP_MODE_CONFLICT';
+    if (isClaimed(this.#tables.groups.named(group))) return 'GROUP_MODE_CONFLICT';
     // The proposal came from a leader that has lost its term, and the cursor has moved since.
     if (this.cursor(group, topicId, queueId, from) !== from || from + count > stored.nextOffset) return 'FENCED';
     const queue = this.queue(group, topicId, queueId);
@@ -331,7 +316,8 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     // The members of a stream may have moved the offset back.
     this.skipped.rewind({ group, topicId, queueId }, from);
     return (
-      this.#state.setOffset(group, topicId, queueId, from) ?? this.#add(new PopQueue(group, topicId, queueId, from))
+      this.#tables.groups.setOffset(group, topicId, queueId, from) ??
+      this.#add(new PopQueue(group, topicId, queueId, from))
     );
   }
 
@@ -341,7 +327,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     const queue = this.queue(group, topicId, queueId);
     const inQueue = this.deliveryCount(queue) / maxPopCheckpointsPerQueue;
     const hasFloor =
-      this.#state.featureLevel() >= LevelOf.checkpointFloor && this.#checkpoints < FLOOR_HEADROOM * maxPopCheckpoints;
+      this.#tables.featureLevel >= LevelOf.checkpointFloor && this.#checkpoints < FLOOR_HEADROOM * maxPopCheckpoints;
     if (hasFloor && (queue?.checkpoints.size ?? 0) < popCheckpointFloor) return inQueue;
     if (this.#checkpoints >= maxPopCheckpoints) return 1;
     return Math.max(this.#checkpoints / maxPopCheckpoints, inQueue, this.retryCount(group, topicId) / maxPopRetries);
@@ -358,7 +344,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
   }
 
   get #countsRetriesApart(): boolean {
-    return this.#state.featureLevel() >= LevelOf.separateRetryLimit;
+    return this.#tables.featureLevel >= LevelOf.separateRetryLimit;
   }
 
   /** Whether a part of a delivery may get a checkpoint of its own. */
@@ -372,7 +358,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     const { topicId, queueId, from, count } = command;
     const queue = this.#atCursor(command);
     if (typeof queue === 'string') return refused(queue);
-    queue.dropWaiting(this.#state.topics.queue(topicId, queueId)?.minOffset ?? 0);
+    queue.dropWaiting(this.#tables.topics.queue(topicId, queueId)?.minOffset ?? 0);
     this.room.update(queue);
     const to = from + Math.min(count, this.room.messagesFor(queue));
     let at = from;
@@ -425,7 +411,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     if (old?.left === 0) this.#remove(queue, old);
     this.room.update(queue);
 
-    const id = this.#state.tokens.of(index);
+    const id = this.#tables.tokens.of(index);
     const delivery = this.#delivery(Phase.returned, logTimeMs, old?.delivery.deaths ?? 0);
     this.#put(queue, new Checkpoint(id, offset, 1, URGENT_MS, old?.attempts ?? -1, delivery));
     this.journal.add('hastened', queue, offset);
@@ -434,7 +420,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
 
   /** A separate `popLook` would be fenced again and again by the takes of busy workers. */
   #lookPast({ group, topicId, queueId, offset }: CommandOf<'popHasten'>): CommandResult {
-    const stored = this.#state.topics.queue(topicId, queueId);
+    const stored = this.#tables.topics.queue(topicId, queueId);
     if (stored === undefined) return refused('TOPIC_NOT_FOUND');
     const from = this.cursor(group, topicId, queueId, 0);
     if (offset < from) return DONE;
@@ -457,7 +443,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     queue.pick(offsets);
     queue.lastDeliveryMs = entry.logTimeMs;
     this.room.update(queue);
-    const id = this.#state.tokens.of(entry.index);
+    const id = this.#tables.tokens.of(entry.index);
     const count = (distances.at(-1) as number) + 1;
     const delivery = this.#delivery(Phase.held, entry.logTimeMs, 0);
     this.#deliver(
@@ -474,7 +460,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     if (queue === undefined || checkpoint === undefined || checkpoint.invisibleUntilMs > entry.logTimeMs)
       return refused('FENCED');
     this.#remove(queue, checkpoint);
-    const minOffset = this.#state.topics.queue(topicId, queueId)?.minOffset ?? 0;
+    const minOffset = this.#tables.topics.queue(topicId, queueId)?.minOffset ?? 0;
     if (checkpoint.endOffset <= minOffset) {
       // Retention has removed all of its messages.
       this.#ended(queue, checkpoint);
@@ -491,7 +477,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     if (end > checkpoint.baseOffset)
       this.#deliver(
         queue,
-        checkpoint.again(this.#state.tokens.of(entry.index), end, entry.logTimeMs + invisibleMs, attempts, delivery),
+        checkpoint.again(this.#tables.tokens.of(entry.index), end, entry.logTimeMs + invisibleMs, attempts, delivery),
       );
     const rest = end < checkpoint.endOffset ? checkpoint.from(Math.max(end, checkpoint.baseOffset)) : null;
     if (rest !== null && rest.left > 0) this.#put(queue, rest);
@@ -532,7 +518,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
 
     const from = (singles[0] as Checkpoint).baseOffset;
     const distances = singles.map(({ baseOffset }) => baseOffset - from);
-    const id = this.#state.tokens.of(index);
+    const id = this.#tables.tokens.of(index);
     const count = (distances.at(-1) as number) + 1;
     this.#deliver(
       queue,
@@ -546,7 +532,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     const checkpoint = queue?.checkpoints.get(id);
     if (queue === undefined || checkpoint === undefined || checkpoint.invisibleUntilMs > entry.logTimeMs)
       return refused('FENCED');
-    const minOffset = this.#state.topics.queue(topicId, queueId)?.minOffset ?? 0;
+    const minOffset = this.#tables.topics.queue(topicId, queueId)?.minOffset ?? 0;
     const moved: number[] = [];
     for (const distance of distances) {
       const offset = from + distance;
@@ -556,7 +542,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     if (checkpoint.isHeld) for (const distance of moved) this.journal.add('lost', queue, from + distance, checkpoint);
     if (moved.length > 0) {
       if (checkpoint.left === 0) this.#remove(queue, checkpoint);
-      const token = this.#state.tokens.of(entry.index);
+      const token = this.#tables.tokens.of(entry.index);
       const count = (moved.at(-1) as number) + 1;
       const delivery = this.#delivery(phase, entry.logTimeMs, deaths);
       queue.lastDeliveryMs = entry.logTimeMs;
@@ -587,14 +573,14 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     const errors = this.#ackAll(receipts, true);
     for (const [at, [group, topicId, queueId, , offset]] of receipts.entries()) {
       if (errors[at] !== 0 || !this.#indexesFinishes(topicId)) continue;
-      this.#state.indexKey(topicId, finishHash(group, queueId, offset), entry);
+      this.#tables.ids.putKeys(topicId, [finishHash(group, queueId, offset)], entry.position, entry.logTimeMs);
     }
     return errors;
   }
 
   /** A finish ends the progress of its job. After a reset, only the index still knows of that finish. */
   #indexesFinishes(topicId: number): boolean {
-    return this.#state.featureLevel() >= LevelOf.lastingProgress && this.#state.mayHaveProgress(topicId);
+    return this.#tables.featureLevel >= LevelOf.lastingProgress && this.#tables.progressTopics.mayHave(topicId);
   }
 
   #ackRanges({ group, topicId, ranges }: CommandOf<'popAckRanges'>, entry: AppliedEntry): number[] {
@@ -611,7 +597,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
       for (let i = 0; i < count; i++, position++) {
         if (queue !== undefined && this.#ack(queue, checkpoint, from + i)) {
           if (isIndexed && isSkipped !== true)
-            this.#state.indexKey(topicId, finishHash(group, queueId, from + i), entry);
+            this.#tables.ids.putKeys(topicId, [finishHash(group, queueId, from + i)], entry.position, entry.logTimeMs);
           this.journal.add(isSkipped === true ? 'skipped' : 'finished', queue, from + i, checkpoint);
           continue;
         }
@@ -641,7 +627,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
 
   /** @param releasedAs id of the message's new checkpoint, if that is not the entry's token */
   #change(command: Change, entry: AppliedEntry, releasedAs?: number): CommandResult {
-    const token = this.#state.tokens.of(entry.index);
+    const token = this.#tables.tokens.of(entry.index);
     const [group, topicId, queueId, id, offset] = command.receipt;
     const queue = this.queue(group, topicId, queueId);
     const checkpoint = queue?.checkpoints.get(id);
@@ -724,7 +710,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
   #return(
     command: CommandOf<keyof typeof PHASE_OF_RETURN>,
     entry: AppliedEntry,
-    next = this.#state.tokens.of(entry.index),
+    next = this.#tables.tokens.of(entry.index),
   ): CommandResult {
     const { group, topicId, queueId, checkpoint: id, from, to, invisibleMs } = command;
     const phase = PHASE_OF_RETURN[command.type];
@@ -766,7 +752,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     const queue = this.queue(group, topicId, queueId);
     if (queue === undefined) return DONE;
     if (queue.hasInvisible(entry.logTimeMs)) return refused('FENCED');
-    this.reset(group, topicId, queueId, this.#state.committedOffset(group, topicId, queueId) ?? queue.cursor);
+    this.reset(group, topicId, queueId, this.#committedOffset(group, topicId, queueId) ?? queue.cursor);
     return DONE;
   }
 
@@ -780,23 +766,23 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     const checkpoint = queue?.checkpoints.get(id);
     if (queue === undefined || checkpoint === undefined || checkpoint.invisibleUntilMs > entry.logTimeMs)
       return refused('FENCED');
-    const dead = this.#state.topics.internal(dlqTopicOf(group), 1);
+    const dead = this.#tables.topics.internal(dlqTopicOf(group), 1);
     let moved = 0;
     placed.references.forEach((reference, i) => {
       // Acknowledged after the leader gathered the references.
       if (checkpoint.isAcked(reference.originOffset) && reference.originTopicId === topicId) return;
-      const deadLetterOffset = this.#state.placeReference(
+      const deadLetterOffset = this.#tables.placeReference(
         { ...reference, topicId: dead.id, queueId: 0 },
         placed.referencePosition(i),
         entry.logTimeMs,
       );
       if (command.type === 'popBuryFor' && deadLetterOffset >= 0)
-        this.#state.reasons.note(group, deadLetterOffset, command.member, command.reason);
+        this.#tables.deadLetterReasons.note(group, deadLetterOffset, command.member, command.reason);
       moved++;
     });
     for (const offset of checkpoint.offsetsLeft()) this.skipped.add(queue, offset);
     // A message that retention has deleted gets no letter.
-    this.journal.addLeft('deadLetter', queue, checkpoint, this.#minOffsetOf(queue));
+    this.journal.addLeft('deadLetter', queue, checkpoint, this.skipped.minOffsetOf(queue));
     this.#remove(queue, checkpoint);
     this.#ended(queue, checkpoint);
     return { error: 0, results: [moved] };
@@ -808,9 +794,9 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     const checkpoint = queue?.checkpoints.get(id);
     if (queue === undefined || !this.#ack(queue, checkpoint, offset)) return refused('RECEIPT_EXPIRED');
     this.journal.add('deadLetter', queue, offset, checkpoint);
-    const dead = this.#state.topics.internal(dlqTopicOf(group), 1);
+    const dead = this.#tables.topics.internal(dlqTopicOf(group), 1);
     for (const reference of placed.references)
-      this.#state.placeReference(
+      this.#tables.placeReference(
         { ...reference, topicId: dead.id, queueId: 0 },
         placed.referencePosition(0),
         entry.logTimeMs,
@@ -823,8 +809,8 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
   /** MESSAGE_NOT_FOUND: it was finished since the proposal. */
   removeJob(command: CommandOf<'popRemove' | 'popRevoke'>, entry: AppliedEntry): CommandResult {
     const { group, topicId, queueId, offset } = command;
-    if (this.#state.topics.queue(topicId, queueId) === undefined) return refused('TOPIC_NOT_FOUND');
-    if (this.#state.isClaimed(group)) return refused('GROUP_MODE_CONFLICT');
+    if (this.#tables.topics.queue(topicId, queueId) === undefined) return refused('TOPIC_NOT_FOUND');
+    if (isClaimed(this.#tables.groups.named(group))) return refused('GROUP_MODE_CONFLICT');
     if (this.removed.of(command)?.has(offset) === true) return DONE;
     const queue = this.queue(group, topicId, queueId);
     if (offset >= this.cursor(group, topicId, queueId, 0)) {
@@ -965,7 +951,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
       const queues = this.#byGroup.get(group) as Map<number, PopQueue>;
       for (const key of yield* sortedInSteps(queues.keys(), budget)) {
         const queue = queues.get(key) as PopQueue;
-        captured.push(queue.capture(this.#state.featureLevel() >= LevelOf.fairKeys));
+        captured.push(queue.capture(this.#tables.featureLevel >= LevelOf.fairKeys));
         if (budget.shouldYield()) yield;
       }
     }
@@ -998,7 +984,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
   }
 
   #delivery(phase: PhaseNumber, sinceMs: number, deaths: number): DeliveryState {
-    return this.#state.featureLevel() >= LevelOf.popPhases ? { phase, sinceMs, deaths } : plainDelivery();
+    return this.#tables.featureLevel >= LevelOf.popPhases ? { phase, sinceMs, deaths } : plainDelivery();
   }
 
   #deliver(queue: PopQueue, checkpoint: Checkpoint): void {
@@ -1036,7 +1022,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
 
   #moved(queue: PopQueue): void {
     // Cannot be rejected: the group and its offset exist since the first take.
-    this.#state.setOffset(queue.group, queue.topicId, queue.queueId, queue.doneOffset());
+    this.#tables.groups.setOffset(queue.group, queue.topicId, queue.queueId, queue.doneOffset());
   }
 }
 

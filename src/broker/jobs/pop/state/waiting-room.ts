@@ -1,3 +1,4 @@
+import type { AtFeatureLevel } from '../../../admin/settings/state/feature-level.ts';
 import { LevelOf } from '../../../admin/settings/state/feature-level.ts';
 import { StateLimits } from '../../../limits.ts';
 import type { PopQueue } from './pop-queue.ts';
@@ -30,12 +31,12 @@ class QueueCounts {
  * only on the first. The counts follow from the queues, and are not saved.
  */
 export class WaitingRoom {
-  readonly #featureLevel: () => number;
+  readonly #tables: AtFeatureLevel;
   readonly #messages = new QueueCounts();
   readonly #keys = new QueueCounts();
 
-  constructor(featureLevel: () => number) {
-    this.#featureLevel = featureLevel;
+  constructor(tables: AtFeatureLevel) {
+    this.#tables = tables;
   }
 
   get messageCount(): number {
@@ -50,7 +51,7 @@ export class WaitingRoom {
   }
 
   get #isLarge(): boolean {
-    return this.#featureLevel() >= LevelOf.fairKeys;
+    return this.#tables.featureLevel >= LevelOf.fairKeys;
   }
 
   /** Number of further messages that may wait in a queue. */

@@ -7,6 +7,7 @@ import { type QueueState, queueKey, type TopicState, type Topics } from '../../.
 import type { GroupControls } from '../../../jobs/controls/state/group-controls.ts';
 import { StateLimits } from '../../../limits.ts';
 import type { CommandIn, CommandsIn } from '../../../state/command.ts';
+import type { StateContext } from '../../../state/state-context.ts';
 import { type CommandHandler, type CommandResult, resultOf, type StateTable } from '../../../state/state-table.ts';
 import type { Tokens } from '../../../state/tokens.ts';
 import { type GroupState, type Groups, isSelfAssigned } from '../../../streams/groups/state/groups.ts';
@@ -64,9 +65,8 @@ type PackedSeal = readonly [
 ];
 type Packed = readonly [readonly [number, Sealing][], readonly [number, Change][], readonly PackedSeal[]];
 
-interface SealPorts {
-  readonly brokerName: string;
-  readonly featureLevel: number;
+/** The parts of the broker state that the table uses. */
+interface Tables extends StateContext {
   readonly topics: Topics;
   readonly groups: Groups;
   readonly controls: GroupControls;
@@ -92,16 +92,14 @@ function hasSoleReader(group: GroupState | undefined, { topic, queueId }: QueueS
 export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
   readonly name = 'seals';
   readonly level = LevelOf.seals;
-  readonly #ports: SealPorts;
-  readonly #groupChanged: (group: string) => void;
+  readonly #tables: Tables;
   readonly #sealing = new Map<number, Sealing>();
   readonly #changes = new Map<number, Change>();
   /** Oldest first. */
   readonly #seals = new Map<number, readonly Seal[]>();
 
-  constructor(ports: SealPorts, groupChanged: (group: string) => void) {
-    this.#ports = ports;
-    this.#groupChanged = groupChanged;
+  constructor(tables: Tables) {
+    this.#tables = tables;
   }
 
   get isIdle(): boolean {
@@ -143,7 +141,7 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
   /** Where the queue ends for the pulls of a consumer group. */
   endFor(group: string, queue: QueueState): number {
     const first = this.before(group, queue.topic.id);
-    const stops = first !== undefined && hasSoleReader(this.#ports.groups.named(group), queue);
+    const stops = first !== undefined && hasSoleReader(this.#tables.groups.named(group), queue);
     return endAt(stops ? first : undefined, queue);
   }
 
@@ -154,14 +152,14 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
   }
 
   get #holdsAllGroups(): boolean {
-    return this.#ports.featureLevel >= LevelOf.lenientWaits;
+    return this.#tables.featureLevel >= LevelOf.lenientWaits;
   }
 
   #seal(
     { name, incarnation, version, purpose, isLenient }: CommandIn<typeof SEAL_COMMANDS, 'topicSeal'>,
     logTimeMs: number,
   ): ErrorCode | null {
-    const topic = this.#ports.topics.named(name);
+    const topic = this.#tables.topics.named(name);
     if (topic === undefined || topic.internal) return 'TOPIC_NOT_FOUND';
     if (topic.incarnation !== incarnation || topic.version !== version) return 'TOPIC_CONFLICT';
 
@@ -170,7 +168,7 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
 
     // Either of two competing commands may write the next record, and the last seal gives it its purpose.
     const [, , sealedFor = purpose, , wasLenient = true] = this.#sealing.get(topic.id) ?? [];
-    if (sealedFor !== purpose && this.#ports.featureLevel >= LevelOf.soleSealPurpose) return 'TOPIC_CONFLICT';
+    if (sealedFor !== purpose && this.#tables.featureLevel >= LevelOf.soleSealPurpose) return 'TOPIC_CONFLICT';
 
     const staysLenient = isLenient && (wasLenient || !this.#holdsAllGroups);
     this.#sealing.set(topic.id, [version, keyLayoutOf(topic.placement), purpose, logTimeMs, staysLenient]);
@@ -179,8 +177,8 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
 
   #pass({ group, seals, token }: CommandIn<typeof SEAL_COMMANDS, 'sealsPass'>, index: number): void {
     if (seals.length === 0) {
-      this.#ports.tokens.lift(index, token);
-      this.#groupChanged(group);
+      this.#tables.tokens.lift(index, token);
+      this.#tables.listener?.onGroupChanged(group);
     }
 
     for (const [topicId, version] of seals) {
@@ -189,10 +187,10 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
       if (!wasWaiting) continue;
 
       this.#set(topicId, this.of(topicId));
-      this.#ports.tokens.lift(index, token);
+      this.#tables.tokens.lift(index, token);
       // A new epoch fences the commits and the releases that are on their way, so it is given only where needed.
-      if (token !== KEEP_TOKENS) this.#ports.groups.renewEpochsIn(group, topicId, index);
-      this.#groupChanged(group);
+      if (token !== KEEP_TOKENS) this.#tables.groups.renewEpochsIn(group, topicId, index);
+      this.#tables.listener?.onGroupChanged(group);
     }
   }
 
@@ -207,7 +205,7 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
    * @returns whether it has moved keys under a seal
    */
   topicChanged(topic: TopicState): boolean {
-    const { brokerName, controls, groups } = this.#ports;
+    const { brokerName, controls, groups } = this.#tables;
     const { id: topicId, placement, queues } = topic;
     const isOpenIn = (name: string): boolean => openPlaces(placement).some((place) => place.brokerName === name);
     const isOpen = isOpenIn(brokerName);
@@ -256,7 +254,7 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
 
     const remaining = seals.filter((seal) => seal !== surplus);
     this.#set(topicId, remaining);
-    for (const group of surplus.waiting) this.#groupChanged(group);
+    for (const group of surplus.waiting) this.#tables.listener?.onGroupChanged(group);
   }
 
   topicDropped({ id }: TopicState): void {

@@ -60,7 +60,7 @@ import { DIGEST_WORDS, digestOf, ID_BYTES, idOf, idText, isRepeated } from './di
 import { emptyRow, type JobKeyRow, JobKeyRows } from './job-key-rows.ts';
 import { isRemoved, type Progress, progressOf } from './job-progress.ts';
 import { NO_ROW } from './key-table.ts';
-import { type Announcement, type RemovalListener, type ReplacementSources, Replacements } from './replacements.ts';
+import { type Announcement, type ReplacementSources, Replacements } from './replacements.ts';
 
 /**
  * A sweep ends after it has met so many unfinished jobs. With two for each new key, at most about a third of the rows
@@ -128,9 +128,9 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
   readonly #id = new Uint8Array(ID_BYTES);
   readonly #row = emptyRow();
 
-  constructor(state: Sources, onRemoved: RemovalListener) {
+  constructor(state: Sources) {
     this.#state = state;
-    this.#replacements = new Replacements(state, onRemoved);
+    this.#replacements = new Replacements(state);
   }
 
   /** Rows of all topics, including those of ended jobs that are not swept yet. */

@@ -12,12 +12,14 @@
  * when its present attempt ends. The sender must ask for that, because only the sender knows whether it is the running
  * job's own handler, which adds a successor and needs its retries.
  */
+
 import { findMessageProperty } from '../../../../protocol/batch-keys.ts';
 import { ERRORS, type ErrorCode } from '../../../../protocol/errors.ts';
 import { Property } from '../../../../protocol/properties.ts';
 import { batchChecksum, batchCount } from '../../../../protocol/record-batch.ts';
 import type { AppliedEntry } from '../../../../replica/types.ts';
 import { LevelOf } from '../../../admin/settings/state/feature-level.ts';
+import type { ApplyListener } from '../../../ports.ts';
 import type { CommandOf } from '../../../state/commands.ts';
 import { isClaimed } from '../../../streams/groups/state/groups.ts';
 import type { Cancellations } from '../../delay/state/cancellations.ts';
@@ -25,6 +27,7 @@ import type { JobKeyRow } from './job-key-rows.ts';
 import type { ProgressSources } from './job-progress.ts';
 
 export interface ReplacementSources extends ProgressSources {
+  readonly listener: ApplyListener | null;
   readonly featureLevel: number;
   readonly timers: {
     readonly cancelled: Cancellations;
@@ -34,9 +37,6 @@ export interface ReplacementSources extends ProgressSources {
 
 export type Announcement = readonly [checksum: number, mayRemoveQueued: number];
 
-/** Called when a job was removed from its queue, where it may have held up others. */
-export type RemovalListener = (topicId: number, group: string) => void;
-
 /** Whether message `i` of a replacing batch leaves a running job no further attempt. */
 export const endsRunning = ({ featureLevel }: ReplacementSources, batch: Uint8Array, i: number): boolean =>
   featureLevel >= LevelOf.lastAttempts && findMessageProperty(batch, i, Property.endsRunning) !== null;
@@ -45,14 +45,12 @@ export class Replacements {
   /** For the next guarded batch. It is part of the state, because a snapshot may come between them. */
   announced: Announcement | null = null;
   readonly #state: ReplacementSources;
-  readonly #onRemoved: RemovalListener;
   /** For the batch that is being applied. */
   #current: Announcement | null = null;
   #hasRoomForQueued = false;
 
-  constructor(state: ReplacementSources, onRemoved: RemovalListener) {
+  constructor(state: ReplacementSources) {
     this.#state = state;
-    this.#onRemoved = onRemoved;
   }
 
   announce({ checksum, mayRemoveQueued }: CommandOf<'jobsReplace'>): void {
@@ -92,7 +90,7 @@ export class Replacements {
       timers.cancelWaiting(place, messageIndex, topicId);
     } else if (this.#mayRemoveQueued(i)) {
       const { error } = pop.removeJob({ type: 'popRemove', group, topicId, queueId, offset: place }, entry);
-      if (error === 0) this.#onRemoved(topicId, group);
+      if (error === 0) this.#state.listener?.onJobReplaced(topicId, group);
       else if (error === ERRORS.JOB_RUNNING.number && endsRunning(this.#state, entry.body, i))
         pop.endAfterAttempt({ group, topicId, queueId }, place);
     }

@@ -1,4 +1,5 @@
 import { MAX_DELAY_MS, MAX_SEND_DELAY_MS } from '../../../../base/delay-table.ts';
+import type { AtFeatureLevel } from '../../../admin/settings/state/feature-level.ts';
 import { LevelOf } from '../../../admin/settings/state/feature-level.ts';
 import { StateLimits } from '../../../limits.ts';
 import { BUCKET_MS, bucketOf, type TimerWheel } from './timer-wheel.ts';
@@ -17,9 +18,8 @@ const MAX_PROMISED_HOURS = 3 * StateLimits.maxFarHours;
  */
 export type DelayedKind = 'send' | 'half' | 'moved';
 
-export interface DelayLimitsPorts {
-  featureLevel(): number;
-  openTransactions(): number;
+export interface DelayLimitTables extends AtFeatureLevel {
+  readonly transactions: { readonly halfMessages: { readonly size: number } };
 }
 
 /**
@@ -31,15 +31,15 @@ export interface DelayLimitsPorts {
  */
 export class DelayLimits {
   readonly #wheel: TimerWheel;
-  readonly #ports: DelayLimitsPorts;
+  readonly #tables: DelayLimitTables;
 
-  constructor(wheel: TimerWheel, ports: DelayLimitsPorts) {
+  constructor(wheel: TimerWheel, tables: DelayLimitTables) {
     this.#wheel = wheel;
-    this.#ports = ports;
+    this.#tables = tables;
   }
 
   get maxDelayMs(): number {
-    return this.#ports.featureLevel() >= LevelOf.longDelays ? MAX_SEND_DELAY_MS : MAX_DELAY_MS;
+    return this.#tables.featureLevel >= LevelOf.longDelays ? MAX_SEND_DELAY_MS : MAX_DELAY_MS;
   }
 
   /** @param dueMs may have passed; NaN for a delay level */
@@ -68,7 +68,7 @@ export class DelayLimits {
 
   /** Each open transaction may need a further hour. */
   #promisedHours(logTimeMs: number): number {
-    return this.#farHours(logTimeMs) + this.#ports.openTransactions();
+    return this.#farHours(logTimeMs) + this.#tables.transactions.halfMessages.size;
   }
 }
 

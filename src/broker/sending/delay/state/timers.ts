@@ -14,6 +14,7 @@ import { isMovedJob } from '../../../rescaling/moves/state/moved-batch.ts';
 import type { CommandsIn } from '../../../state/command.ts';
 import type { CommandOf } from '../../../state/commands.ts';
 import { CapturedTable } from '../../../state/packed-writer.ts';
+import type { StateContext } from '../../../state/state-context.ts';
 import {
   type CommandHandler,
   type CommandResult,
@@ -30,7 +31,7 @@ import { placesSeries } from '../../references/state/reference-series.ts';
 import { Cancellations, NO_TOPIC } from './cancellations.ts';
 import { type DELAY_COMMANDS, SPLIT_OFF } from './commands.ts';
 import { DelayLevels } from './delay-levels.ts';
-import { DelayLimits, type DelayLimitsPorts } from './delay-limits.ts';
+import { DelayLimits, type DelayLimitTables } from './delay-limits.ts';
 import { type MovedUnit, movedUnitsOf } from './moved-units.ts';
 import { RetryTally } from './retry-tally.ts';
 import { SendTally } from './send-tally.ts';
@@ -39,21 +40,14 @@ import { bucketOf, isAfter, type TimerKey, TimerWheel } from './timer-wheel.ts';
 /** BatchFlag bits of delayed batches. */
 export const DELAY_FLAGS = BatchFlag.delayLevel | BatchFlag.deliverAt | BatchFlag.delayMs;
 
-/** The parts of the state machine that the timers use. */
-export interface TimersPorts extends DelayLimitsPorts {
+/** The parts of the broker state that the table uses. */
+interface Tables extends StateContext, DelayLimitTables {
   readonly topics: Topics;
   readonly relocated: RelocatedBatches;
   /** The keys of delayed jobs are recorded under the position of their batch, as cancellations are. */
   readonly jobKeys: Pick<JobKeys, 'moved' | 'cancelled'>;
   readonly journal: JobJournal;
   readonly keyMoves: Pick<KeyMoves, 'holds' | 'lastSettle'>;
-  /**
-   * Indexes the reference, so that the message that it delivers can be found by its id.
-   * @param position of the reference
-   */
-  indexReference(reference: DeliveryReference, position: number, logTimeMs: number): void;
-  /** @returns the offset, or −1 if the queue was deleted */
-  placeReference(reference: DeliveryReference, position: number, logTimeMs: number): number;
 }
 
 /** Notifies the services of this replica of delayed messages, on the leader and on followers, in log order. */
@@ -118,7 +112,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
   /** References from delayed messages into the log, by segment. */
   readonly referenceCounts: SegmentReferences;
   readonly cancelled = new Cancellations();
-  readonly #ports: TimersPorts;
+  readonly #tables: Tables;
   #listener: TimersListener | null = null;
   #retries = new RetryTally({ isComplete: true });
   #sends = new SendTally({ isComplete: true });
@@ -126,12 +120,12 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
   deliveredMessages = 0;
   droppedMessages = 0;
 
-  constructor(ports: TimersPorts) {
-    this.#ports = ports;
-    this.levels = new DelayLevels(ports.topics);
-    this.wheel = new TimerWheel(ports.topics);
-    this.limits = new DelayLimits(this.wheel, ports);
-    this.referenceCounts = new SegmentReferences(ports.relocated);
+  constructor(tables: Tables) {
+    this.#tables = tables;
+    this.levels = new DelayLevels(tables.topics);
+    this.wheel = new TimerWheel(tables.topics);
+    this.limits = new DelayLimits(this.wheel, tables);
+    this.referenceCounts = new SegmentReferences(tables.relocated);
   }
 
   /** Whether the topic is an internal one whose queues hold delayed messages. */
@@ -144,7 +138,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     return (
       this.wheel.isPending(dueMs, position) &&
       !this.wheel.isMoved(dueMs, position) &&
-      !this.#ports.relocated.isMoved(position)
+      !this.#tables.relocated.isMoved(position)
     );
   }
 
@@ -205,13 +199,13 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
    * @param lost set if delayed messages before it were not copied: pairs [bucket, units] of the wheel
    */
   trimmed(position: number, lost: readonly number[] | null): void {
-    const { featureLevel, relocated } = this.#ports;
+    const { featureLevel, relocated } = this.#tables;
     // Lost timers cannot be read, so nothing releases their references.
-    if (featureLevel() >= LevelOf.lostStart) {
+    if (featureLevel >= LevelOf.lostStart) {
       this.referenceCounts.forget((base) => base < position && !relocated.hasNamesIn(base));
     }
     if (lost !== null) this.#giveUp(position, lost);
-    if (featureLevel() >= LevelOf.slicedTimers) this.wheel.freeTrimmed();
+    if (featureLevel >= LevelOf.slicedTimers) this.wheel.freeTrimmed();
   }
 
   #giveUp(position: number, lost: readonly number[]): void {
@@ -312,11 +306,11 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
   /** A delayed reference needs its own bytes in the log, and those of the batch that it points at. */
   #refer(reference: DeliveryReference, position: number, logTimeMs: number): void {
     // A query for a job's state finds its waiting retry in this index. The index is not part of the replicated state.
-    this.#ports.indexReference(reference, position, logTimeMs);
+    this.#tables.ids.putReference(reference.position, position, logTimeMs);
 
     this.referenceCounts.add(position);
     this.referenceCounts.add(reference.position);
-    this.#ports.relocated.refer(reference.position, reference.sizeBytes);
+    this.#tables.relocated.refer(reference.position, reference.sizeBytes);
 
     this.#retries.add(reference);
     this.#listener?.onWaits(reference.topicId, reference.count, null);
@@ -346,7 +340,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     switch (command.type) {
       case 'delayLevelsSet':
         if (!areDelayLevels(command.delaysMs)) return refused('BAD_REQUEST');
-        this.levels.change(command.delaysMs, this.#ports.featureLevel() >= LevelOf.lastingDelays);
+        this.levels.change(command.delaysMs, this.#tables.featureLevel >= LevelOf.lastingDelays);
         this.#listener?.onLevelsChanged();
         return done;
       case 'delayLevelDue':
@@ -442,15 +436,15 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
 
   /** Whether a hold has ended after the leader had decided to postpone timers. Later messages would overtake them. */
   #outlastsHold(waitsMs: readonly number[], asOf: number): boolean {
-    return this.#ports.keyMoves.lastSettle.index > asOf && waitsMs.some((waitMs) => waitMs > 0);
+    return this.#tables.keyMoves.lastSettle.index > asOf && waitsMs.some((waitMs) => waitMs > 0);
   }
 
   /** Postponed references keep the cancellations of their batches. A message that is split off counts as run early. */
   #postpone(placed: PlacedReferences, waitsMs: readonly number[], entry: AppliedEntry): void {
-    this.#ports.relocated.waitsAgain();
+    this.#tables.relocated.waitsAgain();
     placed.references.forEach((reference, i) => {
       const waitMs = waitsMs[i] ?? 0;
-      const hold = this.#ports.keyMoves.holds.get(reference.topicId);
+      const hold = this.#tables.keyMoves.holds.get(reference.topicId);
       if (waitMs > 0 && hold !== undefined) hold.postponedIndex = entry.index;
       if (waitMs > 0) this.#waitAsReference(reference, placed.referencePosition(i), entry.logTimeMs + waitMs, entry);
       if (waitMs === SPLIT_OFF) this.cancelled.add(reference.position, reference.messageIndex, reference.topicId, true);
@@ -490,7 +484,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
    * @param takesRows each unit is marked as moved by a row, and not by its bucket
    */
   #relocateTimers(units: readonly MovedUnit[] | null, takesRows: boolean, entry: AppliedEntry): CommandResult {
-    const { relocated } = this.#ports;
+    const { relocated } = this.#tables;
     if (units === null) return refused('BAD_REQUEST');
     const isStale = units.some(({ dueMs, position }) => dueMs <= entry.logTimeMs || !this.isWaiting(dueMs, position));
     if (isStale) return refused('NOT_READY');
@@ -520,11 +514,11 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
    */
   #releasedBy(units: readonly MovedUnit[]): number[] {
     const used = units.flatMap(({ position, batch }) => (position === batch ? [position] : [position, batch]));
-    return countsOf(used.map((position) => this.#ports.relocated.baseOf(position)));
+    return countsOf(used.map((position) => this.#tables.relocated.baseOf(position)));
   }
 
   #waitAgain(units: readonly MovedUnit[], entry: AppliedEntry): void {
-    const { featureLevel, jobKeys, relocated, topics } = this.#ports;
+    const { featureLevel, jobKeys, relocated, topics } = this.#tables;
     relocated.waitsAgain();
     // A delivery that the leader has gathered before this entry must be refused, even if no unit gets another timer.
     if (units.length > 0) this.wheel.addedIndex = entry.index;
@@ -532,7 +526,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     for (const { batch, dueMs, parts } of units) {
       const head = parts[0]?.reference;
       const isOfDeletedTopic = head !== undefined && topics.withId(head.topicId) === undefined;
-      if (isOfDeletedTopic && featureLevel() >= LevelOf.movedTimers) {
+      if (isOfDeletedTopic && featureLevel >= LevelOf.movedTimers) {
         for (const { reference } of parts) this.#drop(reference, batch);
         continue;
       }
@@ -558,8 +552,8 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     this.#addToWheel(dueMs, position, REFERENCE_BYTES, reference.count, reference.tagBloom, entry.index);
     this.referenceCounts.add(position);
     this.referenceCounts.add(reference.position);
-    this.#ports.relocated.refer(reference.position, reference.sizeBytes);
-    this.#ports.indexReference(reference, position, entry.logTimeMs);
+    this.#tables.relocated.refer(reference.position, reference.sizeBytes);
+    this.#tables.ids.putReference(reference.position, position, entry.logTimeMs);
   }
 
   /** Whether a message was cancelled after the leader had gathered the references. Then it gathers them again. */
@@ -575,7 +569,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
 
   /** Whether a hold began after the leader had looked at the references, when it had applied the entry `asOf`. */
   #meetsHold(references: readonly DeliveryReference[], asOf: number): boolean {
-    const { holds } = this.#ports.keyMoves;
+    const { holds } = this.#tables.keyMoves;
     return holds.size > 0 && references.some(({ topicId }) => (holds.get(topicId)?.index ?? 0) > asOf);
   }
 
@@ -593,8 +587,8 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
   /** The caller knows that the message waits, and that its cancellation has room. */
   cancelWaiting(position: number, messageIndex: number, topicId: number): void {
     this.cancelled.add(position, messageIndex, topicId);
-    this.#ports.jobKeys.cancelled(position, messageIndex);
-    this.#ports.journal.addDelayed('removed', topicId, position, messageIndex);
+    this.#tables.jobKeys.cancelled(position, messageIndex);
+    this.#tables.journal.addDelayed('removed', topicId, position, messageIndex);
 
     if (topicId === NO_TOPIC) this.restartSendTally();
     else this.#sends.change(topicId, -1);
@@ -611,7 +605,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     if (!this.cancelled.hasRoomFor(topicId)) return refused('TOO_MANY');
 
     this.cancelled.add(position, messageIndex, topicId, true);
-    this.#ports.journal.addDelayed('hastened', topicId, position, messageIndex);
+    this.#tables.journal.addDelayed('hastened', topicId, position, messageIndex);
     return this.#placeAll(placed, entry.logTimeMs);
   }
 
@@ -634,7 +628,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
 
     this.cancelled.add(position, messageIndex, topicId, true);
     this.#sends.change(topicId, -1);
-    this.#ports.indexReference(reference, at, logTimeMs);
+    this.#tables.ids.putReference(reference.position, at, logTimeMs);
     return true;
   }
 
@@ -656,8 +650,8 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
 
   /** @returns false if the queue was deleted meanwhile, or the batch is lost: these messages are dropped */
   #place(reference: DeliveryReference, position: number, logTimeMs: number): boolean {
-    const isLost = this.#ports.relocated.isLost(reference.position);
-    const placed = !isLost && this.#ports.placeReference(reference, position, logTimeMs) >= 0;
+    const isLost = this.#tables.relocated.isLost(reference.position);
+    const placed = !isLost && this.#tables.placeReference(reference, position, logTimeMs) >= 0;
 
     if (placed) this.deliveredMessages += reference.count;
     else this.droppedMessages += reference.count;

@@ -18,11 +18,13 @@ import {
 } from '../../../../protocol/record-batch.ts';
 import { type AppliedEntry, EntryType } from '../../../../replica/types.ts';
 import type { QueueState, Topics } from '../../../admin/topics/state/topics.ts';
-import type { ApplyListener, MessageIdIndex } from '../../../ports.ts';
 import type { Digest } from '../../../state/digest.ts';
+import type { StateContext } from '../../../state/state-context.ts';
 import type { DeferredBatches } from '../../../state/state-table.ts';
 import type { PinnedSegments } from '../../../storage/retention/relocation/state/pinned-segments.ts';
 import type { RelocatedBatches } from '../../../storage/retention/relocation/state/relocated-batches.ts';
+import type { DedupKeys } from '../../dedup/state/dedup-keys.ts';
+import { dedupHashesOf } from '../../dedup/state/indexed-keys.ts';
 import type { JobKeys } from '../../dedup/state/job-keys.ts';
 import { DELAY_FLAGS, type Timers } from '../../delay/state/timers.ts';
 import { type DeliveryReference, REFERENCE_BYTES } from '../../references/state/delivery.ts';
@@ -35,20 +37,17 @@ const deferredOffset = (flag: number, { position }: AppliedEntry): number =>
   flag === BatchFlag.half ? position : NO_OFFSET;
 const numberOf = (code: ErrorCode | null): number => (code === null ? 0 : ERRORS[code].number);
 
-/** The parts of the state machine that batches use. */
-export interface PlacementPorts {
+/** The parts of the broker state that batches use. */
+interface Tables extends StateContext {
   readonly topics: Topics;
   readonly producers: Producers;
   readonly guards: BatchGuards;
+  readonly dedupKeys: DedupKeys;
   readonly jobKeys: JobKeys;
-  readonly dedupHashes: (entry: AppliedEntry, guard: BatchGuard | null) => readonly number[];
   readonly timers: Timers;
+  readonly transactions: DeferredBatches;
   readonly pinned: PinnedSegments;
   readonly relocated: RelocatedBatches;
-  readonly ids: MessageIdIndex;
-  readonly digest: Digest;
-  readonly listener: () => ApplyListener | null;
-  readonly transactions: DeferredBatches;
 }
 
 /**
@@ -59,17 +58,8 @@ export interface PlacementPorts {
  * units once), and an index entry for each key.
  */
 export class BatchPlacement {
-  readonly #topics: Topics;
-  readonly #producers: Producers;
-  readonly #guards: BatchGuards;
-  readonly #jobKeys: JobKeys;
-  readonly #dedupHashes: PlacementPorts['dedupHashes'];
-  readonly #timers: Timers;
-  readonly #pinned: PinnedSegments;
-  readonly #relocated: RelocatedBatches;
-  readonly #ids: MessageIdIndex;
+  readonly #tables: Tables;
   readonly #digest: Digest;
-  readonly #listener: () => ApplyListener | null;
   /** Features that hold stored batches back until they may be placed in their queue, by BatchFlag. */
   readonly #deferred = new Map<number, DeferredBatches>();
   /** Key hashes of the current batch. The list is reused for every batch. */
@@ -77,30 +67,21 @@ export class BatchPlacement {
   /** Duplicate batches since this process started. Not part of the state. */
   duplicates = 0;
 
-  constructor(ports: PlacementPorts) {
-    this.#topics = ports.topics;
-    this.#producers = ports.producers;
-    this.#guards = ports.guards;
-    this.#jobKeys = ports.jobKeys;
-    this.#dedupHashes = ports.dedupHashes;
-    this.#timers = ports.timers;
-    this.#pinned = ports.pinned;
-    this.#relocated = ports.relocated;
-    this.#ids = ports.ids;
-    this.#digest = ports.digest;
-    this.#listener = ports.listener;
+  constructor(tables: Tables, digest: Digest) {
+    this.#tables = tables;
+    this.#digest = digest;
 
     for (const flag of [BatchFlag.delayLevel, BatchFlag.deliverAt, BatchFlag.delayMs]) {
-      this.#deferred.set(flag, ports.timers);
+      this.#deferred.set(flag, tables.timers);
     }
-    this.#deferred.set(BatchFlag.half, ports.transactions);
+    this.#deferred.set(BatchFlag.half, tables.transactions);
   }
 
   apply(entry: AppliedEntry): void {
     const { body, topicId, queueId } = entry;
-    const queue = this.#topics.queue(topicId, queueId);
+    const queue = this.#tables.topics.queue(topicId, queueId);
     if (queue === undefined) {
-      const code = this.#topics.withId(topicId) === undefined ? 'TOPIC_NOT_FOUND' : 'QUEUE_NOT_FOUND';
+      const code = this.#tables.topics.withId(topicId) === undefined ? 'TOPIC_NOT_FOUND' : 'QUEUE_NOT_FOUND';
       this.#batchDone(entry, ERRORS[code].number, -1, entry.logTimeMs);
       return;
     }
@@ -111,7 +92,7 @@ export class BatchPlacement {
     if (guard === null) return;
 
     const flag = batchFlags(body, 0) & DEFERRED_FLAGS;
-    const isAlreadyDue = (flag & DELAY_FLAGS) !== 0 && this.#timers.isDue(flag, entry);
+    const isAlreadyDue = (flag & DELAY_FLAGS) !== 0 && this.#tables.timers.isDue(flag, entry);
     const deferral = isAlreadyDue ? 0 : flag;
     if (deferral !== 0) {
       const isAccepted = this.#defer(deferral, entry, queue, count);
@@ -136,7 +117,7 @@ export class BatchPlacement {
 
     const producerId = batchProducerId(body, 0);
     const epoch = batchProducerEpoch(body, 0);
-    const verdict = this.#producers.check(queue, producerId, epoch, batchFirstSequence(body, 0), count);
+    const verdict = this.#tables.producers.check(queue, producerId, epoch, batchFirstSequence(body, 0), count);
     if (verdict.error === null && !verdict.duplicate) return true;
 
     if (verdict.duplicate) this.duplicates++;
@@ -152,12 +133,12 @@ export class BatchPlacement {
     const producerId = batchProducerId(body, 0);
     const epoch = batchProducerEpoch(body, 0);
     const firstSequence = batchFirstSequence(body, 0);
-    this.#producers.accept(queue, producerId, epoch, firstSequence, count, baseOffset, logTimeMs);
+    this.#tables.producers.accept(queue, producerId, epoch, firstSequence, count, baseOffset, logTimeMs);
   }
 
   /** @returns null if the guarded batch is dropped or refused; its result is reported then */
   #admittingGuard(entry: AppliedEntry, queue: QueueState, count: number): BatchGuard | null {
-    const found = this.#guards.of(entry.body);
+    const found = this.#tables.guards.of(entry.body);
     const verdict = found?.guard.check(entry, found.value) ?? 'BAD_REQUEST';
     if (verdict === 'admit') return found?.guard ?? null;
 
@@ -192,20 +173,20 @@ export class BatchPlacement {
    * @returns the offset, or −1 when the queue no longer exists
    */
   placeReference(reference: DeliveryReference, position: number, logTimeMs: number): number {
-    const queue = this.#topics.queue(reference.topicId, reference.queueId);
+    const queue = this.#tables.topics.queue(reference.topicId, reference.queueId);
     if (queue === undefined) return NO_OFFSET;
 
     const baseOffset = queue.nextOffset;
     queue.nextOffset += reference.count;
     queue.openIndex().append(baseOffset, position, logTimeMs, REFERENCE_BYTES, reference.count, reference.tagBloom);
 
-    this.#jobKeys.placed(reference, baseOffset);
-    this.#pinned.pin(position, reference.position);
-    this.#relocated.refer(reference.position, reference.sizeBytes);
-    this.#ids.putReference(reference.position, position, logTimeMs);
+    this.#tables.jobKeys.placed(reference, baseOffset);
+    this.#tables.pinned.pin(position, reference.position);
+    this.#tables.relocated.refer(reference.position, reference.sizeBytes);
+    this.#tables.ids.putReference(reference.position, position, logTimeMs);
 
     this.#digest.mix(baseOffset + 1);
-    this.#listener()?.onPlaced(reference.topicId, reference.queueId);
+    this.#tables.listener?.onPlaced(reference.topicId, reference.queueId);
     return baseOffset;
   }
 
@@ -224,21 +205,21 @@ export class BatchPlacement {
   /** Indexes the batch's message ids and keys: once where it is stored, and again where its bytes are copied to. */
   index(entry: Pick<AppliedEntry, 'body' | 'topicId' | 'position' | 'logTimeMs'>): void {
     const { body, topicId, position, logTimeMs } = entry;
-    this.#ids.putIds(batchIdHigh(body, 0), batchIdLow(body, 0), batchCount(body, 0), position, logTimeMs);
+    this.#tables.ids.putIds(batchIdHigh(body, 0), batchIdLow(body, 0), batchCount(body, 0), position, logTimeMs);
 
     batchKeyHashes(body, 0, this.#keyHashes);
-    if (this.#keyHashes.length > 0) this.#ids.putKeys(topicId, this.#keyHashes, position, logTimeMs);
+    if (this.#keyHashes.length > 0) this.#tables.ids.putKeys(topicId, this.#keyHashes, position, logTimeMs);
   }
 
   /** @param guard the one that admitted the batch; null for a copy that retention has made */
   indexDedupKeys(entry: AppliedEntry, guard: BatchGuard | null): void {
-    const hashes = this.#dedupHashes(entry, guard);
-    if (hashes.length > 0) this.#ids.putKeys(entry.topicId, hashes, entry.position, entry.logTimeMs);
+    const hashes = dedupHashesOf(this.#tables, entry, guard);
+    if (hashes.length > 0) this.#tables.ids.putKeys(entry.topicId, hashes, entry.position, entry.logTimeMs);
   }
 
   #batchDone(entry: AppliedEntry, error: number, baseOffset: number, logTimeMs: number): void {
     this.#digest.mix(error * 65_536 + entry.queueId);
     this.#digest.mix(baseOffset + 1);
-    this.#listener()?.onBatch(entry, error, baseOffset, logTimeMs);
+    this.#tables.listener?.onBatch(entry, error, baseOffset, logTimeMs);
   }
 }

@@ -2,6 +2,7 @@ import { findMessageProperty } from '../../../../protocol/batch-keys.ts';
 import type { ErrorCode } from '../../../../protocol/errors.ts';
 import { batchChecksum, batchCount } from '../../../../protocol/record-batch.ts';
 import { type AppliedEntry, EntryType, type ProposeRefusal, type ReplicaApi } from '../../../../replica/types.ts';
+import type { AtFeatureLevel } from '../../../admin/settings/state/feature-level.ts';
 import { LevelOf } from '../../../admin/settings/state/feature-level.ts';
 import { isMovedJob } from '../../../rescaling/moves/state/moved-batch.ts';
 
@@ -54,12 +55,12 @@ export interface BatchGuard {
 export class BatchGuards {
   readonly #guards: BatchGuard[] = [];
   readonly #overriding: { readonly guard: BatchGuard; readonly property: string; readonly level: number }[] = [];
-  readonly #featureLevel: () => number;
+  readonly #tables: AtFeatureLevel;
   readonly #ofMovedJobs: BatchGuard;
 
-  constructor(featureLevel: () => number, ofMovedJobs: BatchGuard) {
+  constructor(tables: AtFeatureLevel, ofMovedJobs: BatchGuard) {
     this.#ofMovedJobs = ofMovedJobs;
-    this.#featureLevel = featureLevel;
+    this.#tables = tables;
   }
 
   /**
@@ -80,12 +81,12 @@ export class BatchGuards {
    * batch has too many messages.
    */
   of(batch: Uint8Array): { readonly guard: BatchGuard; readonly value: Uint8Array } | null {
-    if (isMovedJob(batch) && this.#featureLevel() >= LevelOf.queueMoves) {
+    if (isMovedJob(batch) && this.#tables.featureLevel >= LevelOf.queueMoves) {
       return { guard: this.#ofMovedJobs, value: batch };
     }
 
     for (const { guard, property, level } of this.#overriding) {
-      const value = this.#featureLevel() >= level ? findMessageProperty(batch, 0, property) : null;
+      const value = this.#tables.featureLevel >= level ? findMessageProperty(batch, 0, property) : null;
       if (value !== null) return hasTooManyMessages(batch, guard) ? null : { guard, value };
     }
 

@@ -3,8 +3,9 @@ import type { ErrorCode } from '../../../../protocol/errors.ts';
 import type { Occurrence } from '../../../../protocol/occurrence.ts';
 import { MAX_RECENT_RUNS, type StoredRun } from '../../../../protocol/operations/schedules.ts';
 import type { AppliedEntry } from '../../../../replica/types.ts';
+import type { AtFeatureLevel } from '../../../admin/settings/state/feature-level.ts';
 import { LevelOf } from '../../../admin/settings/state/feature-level.ts';
-import type { TopicState } from '../../../admin/topics/state/topics.ts';
+import type { TopicState, Topics } from '../../../admin/topics/state/topics.ts';
 import { StateLimits } from '../../../limits.ts';
 import type { CommandsIn } from '../../../state/command.ts';
 import type { CommandOf } from '../../../state/commands.ts';
@@ -55,21 +56,23 @@ export const hasRunToStore = (row: ScheduleRow): boolean => !row.isMoving && row
 /** The due time of the last stored message, also of an extra run; 0 if there is none. */
 export const lastStoredMs = (row: ScheduleRow): number => row.recentRuns.at(-1)?.dueMs ?? row.lastDueMs;
 
+/** The parts of the broker state that the table uses. */
+interface Tables extends AtFeatureLevel {
+  readonly topics: Topics;
+}
+
 /** The schedules of a broker group, in the order of their creation. */
 export class Schedules implements LargeStateTable, CommandHandler<typeof SCHEDULE_COMMANDS> {
   readonly name = 'schedules';
   readonly level = LevelOf.schedules;
   /** Counts the applied commands, so that the leader notices them. Not part of the state. */
   changes = 0;
-  readonly #versionOf: (topicId: number) => number | undefined;
-  readonly #featureLevel: () => number;
+  readonly #tables: Tables;
   readonly #rows = new Map<string, ScheduleRow>();
   #sizeBytes = 0;
 
-  /** @param versionOf of a topic's record; undefined if there is no such topic */
-  constructor(versionOf: (topicId: number) => number | undefined, featureLevel: () => number) {
-    this.#versionOf = versionOf;
-    this.#featureLevel = featureLevel;
+  constructor(tables: Tables) {
+    this.#tables = tables;
   }
 
   get size(): number {
@@ -102,13 +105,14 @@ export class Schedules implements LargeStateTable, CommandHandler<typeof SCHEDUL
       return;
     }
 
-    const runs = this.#featureLevel() >= LevelOf.recentRuns ? [...row.recentRuns, { dueMs, number: extraRun }] : [];
+    const runs =
+      this.#tables.featureLevel >= LevelOf.recentRuns ? [...row.recentRuns, { dueMs, number: extraRun }] : [];
     this.#put({ ...row, runsStored: extraRun, recentRuns: runs.slice(-MAX_RECENT_RUNS) });
   }
 
   handle(command: ScheduleCommand, { index }: AppliedEntry): CommandResult {
     this.changes++;
-    const version = this.#versionOf(command.topicId);
+    const version = this.#tables.topics.withId(command.topicId)?.version;
     return resultOf(version === undefined ? 'TOPIC_NOT_FOUND' : this.#apply(command, index, version));
   }
 

@@ -1,6 +1,5 @@
 import type { Budget, Task } from '../../../../base/task.ts';
 import { StateLimits } from '../../../limits.ts';
-import type { PendingReferences } from '../../../storage/retention/relocation/state/pinned-segments.ts';
 
 /** A stored message that consumers do not see until its transaction is committed. */
 export interface HalfMessage {
@@ -41,7 +40,7 @@ const COLUMNS = 10;
 const ID_CHARACTERS = 32;
 
 /** Half messages that wait for their outcome or for their turn, oldest first. */
-export class HalfMessages implements PendingReferences {
+export class HalfMessages {
   #byTransaction = new Map<number, HalfMessage>();
   #ofGroup = new Map<string, number>();
 

@@ -6,13 +6,13 @@ import { DISCARDED_HALF_MESSAGES_TOPIC } from '../../../../protocol/names.ts';
 import { tagBloom } from '../../../../protocol/record-batch.ts';
 import type { AppliedEntry } from '../../../../replica/types.ts';
 import { LevelOf } from '../../../admin/settings/state/feature-level.ts';
-import type { SettingName } from '../../../admin/settings/state/settings.ts';
 import type { QueueState, TopicState, Topics } from '../../../admin/topics/state/topics.ts';
 import { StateLimits } from '../../../limits.ts';
 import type { CommandsIn } from '../../../state/command.ts';
 import type { CommandOf } from '../../../state/commands.ts';
 import { CapturedTable } from '../../../state/packed-writer.ts';
 import { PreparedDrop } from '../../../state/prepared-drop.ts';
+import type { StateContext } from '../../../state/state-context.ts';
 import {
   type CommandHandler,
   type CommandResult,
@@ -41,14 +41,10 @@ interface AfterDrop {
   readonly ended: EndedTransactions;
 }
 
-/** The parts of the state machine that transactions use. */
-export interface TransactionsPorts {
+/** The parts of the broker state that the table uses. */
+interface Tables extends StateContext {
   readonly topics: Topics;
   readonly timers: Pick<Timers, 'dueMsOf' | 'deferCommitted' | 'limits'>;
-  setting(name: SettingName): number;
-  featureLevel(): number;
-  /** @returns the offset, or −1 if the queue was deleted */
-  placeReference(reference: DeliveryReference, position: number, logTimeMs: number): number;
 }
 
 /** Notifies the services of this replica of half messages, on the leader and on followers, in log order. */
@@ -115,12 +111,12 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
   readonly halfMessages = new HalfMessages();
   readonly ended = new EndedTransactions();
   readonly lines = new KeyLines();
-  readonly #ports: TransactionsPorts;
+  readonly #tables: Tables;
   #listener: TransactionsListener | null = null;
   readonly #prepared = new PreparedDrop<AfterDrop>();
 
-  constructor(ports: TransactionsPorts) {
-    this.#ports = ports;
+  constructor(tables: Tables) {
+    this.#tables = tables;
   }
 
   listen(listener: TransactionsListener): void {
@@ -208,16 +204,16 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
     const { producerGroup, checkImmunityMs, delay } = header;
     if (delay !== null) {
       const dueMs = dueOf(delay.flag, delay.delay, logTimeMs);
-      if (!this.#ports.timers.limits.allows(dueMs, logTimeMs, 'half')) return ERRORS.BAD_DELAY.number;
+      if (!this.#tables.timers.limits.allows(dueMs, logTimeMs, 'half')) return ERRORS.BAD_DELAY.number;
     }
     if (!this.halfMessages.hasCapacityFor(producerGroup)) return ERRORS.TOO_MANY.number;
 
     // Creates the topic early: the leader needs its id to propose discarded messages.
-    this.#ports.topics.internal(DISCARDED_HALF_MESSAGES_TOPIC, 1);
+    this.#tables.topics.internal(DISCARDED_HALF_MESSAGES_TOPIC, 1);
 
-    const immunityMs = checkImmunityMs ?? this.#ports.setting('transactionTimeoutMs');
+    const immunityMs = checkImmunityMs ?? this.#tables.setting('transactionTimeoutMs');
     const waitMs = Math.min(immunityMs, StateLimits.maxCheckImmunityMs);
-    const mayJoin = delay === null && this.#ports.featureLevel() >= LevelOf.keyLines;
+    const mayJoin = delay === null && this.#tables.featureLevel >= LevelOf.keyLines;
     const half: HalfMessage = {
       transaction: position,
       position,
@@ -228,7 +224,7 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
       producerGroup,
       messageId: halfMessageId(body),
       storedMs: logTimeMs,
-      dueMs: delay === null ? undefined : this.#ports.timers.dueMsOf(delay, logTimeMs),
+      dueMs: delay === null ? undefined : this.#tables.timers.dueMsOf(delay, logTimeMs),
       checks: 0,
       nextCheckMs: logTimeMs + waitMs,
       keyHash: mayJoin ? halfKeyHash(body) : undefined,
@@ -336,8 +332,8 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
 
     const position = placed.referencePosition(referenceAt);
     let offset = NO_OFFSET;
-    if (half.dueMs === undefined) offset = this.#ports.placeReference(reference, position, entry.logTimeMs);
-    else this.#ports.timers.deferCommitted(reference, position, half.dueMs, entry);
+    if (half.dueMs === undefined) offset = this.#tables.placeReference(reference, position, entry.logTimeMs);
+    else this.#tables.timers.deferCommitted(reference, position, half.dueMs, entry);
 
     this.#finish(half, Ended.committed, offset, entry.logTimeMs);
     return offset;
@@ -352,8 +348,8 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
 
   /** @returns for each transaction 1 if its producer group is to be asked, else 0 */
   #check({ checks }: CommandOf<'transactionChecks'>, { logTimeMs }: AppliedEntry): CommandResult {
-    const intervalMs = this.#ports.setting('transactionCheckIntervalMs');
-    const max = this.#ports.setting('transactionCheckMax');
+    const intervalMs = this.#tables.setting('transactionCheckIntervalMs');
+    const max = this.#tables.setting('transactionCheckMax');
 
     const results = checks.map(([transaction, before]) => {
       const half = this.halfMessages.get(transaction);
@@ -376,7 +372,7 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
     { logTimeMs }: AppliedEntry,
     placed: PlacedReferences,
   ): CommandResult {
-    const max = this.#ports.setting('transactionCheckMax');
+    const max = this.#tables.setting('transactionCheckMax');
 
     const results = transactions.map((transaction, i) => {
       const half = this.halfMessages.get(transaction);
@@ -384,7 +380,7 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
       const reference = placed.references[i];
       if (reference?.position !== half.position) return 0;
 
-      this.#ports.placeReference(reference, placed.referencePosition(i), logTimeMs);
+      this.#tables.placeReference(reference, placed.referencePosition(i), logTimeMs);
       this.#finish(half, Ended.rolledBack, NO_OFFSET, logTimeMs);
       return 1;
     });

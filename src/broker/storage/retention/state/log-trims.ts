@@ -1,27 +1,26 @@
 import { atOnce, type Budget, NO_LIMIT, type Task } from '../../../../base/task.ts';
 import type { AppliedEntry } from '../../../../replica/types.ts';
 import { LevelOf } from '../../../admin/settings/state/feature-level.ts';
-import {
-  type QueueState,
-  queueIdOf,
-  type TopicState,
-  type Topics,
-  topicIdOf,
-} from '../../../admin/topics/state/topics.ts';
+import { type QueueState, queueIdOf, type Topics, topicIdOf } from '../../../admin/topics/state/topics.ts';
+import type { KeptResultTable } from '../../../jobs/kept-results/state.ts';
+import type { PopTable } from '../../../jobs/pop/state/pop-table.ts';
+import type { Timers } from '../../../sending/delay/state/timers.ts';
+import type { Transactions } from '../../../sending/transactions/state/transactions.ts';
 import type { CommandsIn } from '../../../state/command.ts';
+import type { StateContext } from '../../../state/state-context.ts';
 import { type CommandHandler, type CommandResult, refused } from '../../../state/state-table.ts';
 import type { Backlogs } from '../backlog/state/backlogs.ts';
 import type { Drops, Losses } from '../backlog/state/drops.ts';
 import type { RetainedMessages } from '../extended/state/retained-messages.ts';
 import type { RetainedTrim } from '../extended/state/retained-trim.ts';
 import type { GapTable } from '../gaps/state/gap-table.ts';
-import type { PendingReferences, PinnedSegments } from '../relocation/state/pinned-segments.ts';
+import type { PinnedSegments } from '../relocation/state/pinned-segments.ts';
 import type { RelocatedBatches } from '../relocation/state/relocated-batches.ts';
 import { LOST, type TRIM_COMMANDS, type TrimReason, UNCHECKED } from './commands.ts';
 import type { Segments } from './segments.ts';
 
 /** The state that a trim of the log changes or has to respect. */
-export interface LogTrimsPorts {
+interface Tables extends StateContext {
   readonly segments: Segments;
   readonly relocated: RelocatedBatches;
   readonly pinned: PinnedSegments;
@@ -30,16 +29,10 @@ export interface LogTrimsPorts {
   readonly drops: Drops;
   readonly gaps: GapTable;
   readonly topics: Topics;
-  /** Pending references, whose bytes a trim must not remove. */
-  readonly pending: readonly PendingReferences[];
-  /** Whether the topic's queues hold delayed messages. */
-  waitIn(topic: TopicState): boolean;
-  /**
-   * Called after each trim.
-   * @param lostTimers null unless the trim has removed bytes that pending references needed
-   */
-  trimmed(position: number, lostTimers: readonly number[] | null, logTimeMs: number): void;
-  featureLevel(): number;
+  readonly timers: Timers;
+  readonly transactions: Transactions;
+  readonly keptResults: KeptResultTable;
+  readonly pop: PopTable;
 }
 
 type TrimCommand = CommandsIn<typeof TRIM_COMMANDS>;
@@ -60,23 +53,24 @@ function reasonOf(command: TrimCommand): TrimReason {
 
 /** Trims the log at apply, so that all replicas make the same trims, refuse the same ones, and count the same drops. */
 export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
-  readonly #ports: LogTrimsPorts;
+  readonly #tables: Tables;
   /** Result of the last preparation, and the index of its entry. Not part of the state. */
   #prepared: { readonly index: number; readonly effect: Effect } | null = null;
 
-  constructor(ports: LogTrimsPorts) {
-    this.#ports = ports;
+  constructor(tables: Tables) {
+    this.#tables = tables;
   }
 
   /** Whether no pending reference, no retained delivery and no extended retention needs the log before `position`. */
   mayTrim(position: number): boolean {
-    const { retained, pinned } = this.#ports;
+    const { retained, pinned } = this.#tables;
     return pinned.allows(position) && !this.hasPendingBefore(position) && !retained.isAtWork;
   }
 
   /** Whether delayed messages, waiting retries or open transactions need the log before `position`. */
   hasPendingBefore(position: number): boolean {
-    return this.#ports.pending.some((one) => one.referBefore(position));
+    const { timers, transactions } = this.#tables;
+    return timers.referenceCounts.referBefore(position) || transactions.halfMessages.referBefore(position);
   }
 
   /** Must be called when the state is replaced, or changes between two entries. */
@@ -86,12 +80,12 @@ export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
 
   prepare(command: TrimCommand, index: number, budget: Budget, logTimeMs: number): Task | null {
     // A trim that will be refused, or was made already, needs no scan.
-    if (!this.#isAllowed(command) || !this.#ports.segments.isStart(command.position)) return null;
+    if (!this.#isAllowed(command) || !this.#tables.segments.isStart(command.position)) return null;
     return this.#prepare(command, index, budget, logTimeMs);
   }
 
   handle(command: TrimCommand, { index, logTimeMs }: AppliedEntry): CommandResult {
-    const { segments, relocated, pinned, retained, drops, waitIn } = this.#ports;
+    const { segments, relocated, pinned, retained, drops, timers } = this.#tables;
     const { position } = command;
     const prepared = this.#prepared?.index === index ? this.#prepared.effect : null;
     this.#prepared = null;
@@ -108,11 +102,15 @@ export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
 
     relocated.trim(position);
     if (command.type === 'cut') segments.trim(position);
-    else segments.trimRelocated(position, expiredOf(command), waitIn);
+    else segments.trimRelocated(position, expiredOf(command), (topic) => timers.waitIn(topic));
     retained.trim(rest);
-    this.#ports.gaps.trimmed();
+    this.#tables.gaps.trimmed();
     pinned.trim(position);
-    this.#ports.trimmed(position, command.type === 'trimLost' ? command.timers : null, logTimeMs);
+    timers.trimmed(position, command.type === 'trimLost' ? command.timers : null);
+    this.#tables.keptResults.trimmed(position, logTimeMs);
+    this.#tables.pop.skipped.trimmed();
+    // Only this kind of trim removes bytes that open transactions need.
+    if (command.type === 'trimLost') this.#tables.transactions.rollBackBefore(position, logTimeMs);
 
     drops.record(losses, cause, logTimeMs);
     return losses.messages === 0 ? DONE : { error: 0, results: [losses.messages] };
@@ -121,18 +119,18 @@ export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
   #isAllowed(command: TrimCommand): boolean {
     if (command.type === 'trimLost') return true;
     if (command.type === 'cut') return this.mayTrim(command.position);
-    return this.#ports.relocated.mayTrim(command.position, command.asOf);
+    return this.#tables.relocated.mayTrim(command.position, command.asOf);
   }
 
   /** Whether a place of the trim was merged after the leader's plan. Its copies are right for no other place. */
   #hasLostPlace(command: TrimCommand): boolean {
-    const { segments } = this.#ports;
+    const { segments } = this.#tables;
     const isMerged = (position: number): boolean => segments.bases.includes(position) && !segments.isStart(position);
     return isMerged(command.position) || isMerged(expiredOf(command));
   }
 
   *#prepare(command: TrimCommand, index: number, budget: Budget, logTimeMs: number): Task {
-    const { relocated, segments } = this.#ports;
+    const { relocated, segments } = this.#tables;
     yield* segments.prepareTrim(command.position, expiredOf(command), budget);
     yield* relocated.prepareTrim(command.position, index, budget);
 
@@ -146,15 +144,15 @@ export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
 
   /** Computes the effect of a trim without changing the state. */
   *#effectOf(command: TrimCommand, logTimeMs: number, budget: Budget): Task<Effect> {
-    const { backlogs, featureLevel, segments, waitIn } = this.#ports;
+    const { backlogs, featureLevel, segments, timers } = this.#tables;
     const { position } = command;
     const moment = { logTimeMs, upTo: expiredOf(command) };
-    const logMinOffsetOf = segments.afterTrimRelocated(position, expiredOf(command), waitIn);
+    const logMinOffsetOf = segments.afterTrimRelocated(position, expiredOf(command), (topic) => timers.waitIn(topic));
 
     const kept = yield* backlogs.keptOffsets(moment, budget);
-    const retained = yield* this.#ports.retained.after({ position, logTimeMs, logMinOffsetOf, kept }, budget);
-    const losses = this.#ports.drops.newLosses();
-    if (featureLevel() < LevelOf.keptBacklogs) return { retained, losses };
+    const retained = yield* this.#tables.retained.after({ position, logTimeMs, logMinOffsetOf, kept }, budget);
+    const losses = this.#tables.drops.newLosses();
+    if (featureLevel < LevelOf.keptBacklogs) return { retained, losses };
 
     const minOffsetOf = (queue: QueueState): number => {
       const copies = retained.rests.has(queue) ? retained.rests.get(queue) : queue.retained;
@@ -164,7 +162,7 @@ export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
       const count = backlogs.countBefore(backlog, minOffsetOf(backlog.queue));
       losses.add(backlog, count);
     });
-    if (featureLevel() < LevelOf.retentionDrops) return { retained, losses };
+    if (featureLevel < LevelOf.retentionDrops) return { retained, losses };
 
     const wanted = new Map(retained.crowdedOut);
     for (const [queue, from] of this.#abandonedBy(command, logTimeMs)) {
@@ -182,7 +180,7 @@ export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
 
   /** The queues whose extended retention a trim may end early, each with the first offset that was to stay. */
   *#abandonedBy(command: TrimCommand, logTimeMs: number): Iterable<readonly [QueueState, number]> {
-    const { retained, topics } = this.#ports;
+    const { retained, topics } = this.#tables;
     if (command.type === 'trimLost') yield* retained.youngOffsets(logTimeMs);
     if (command.type !== 'trimAbandoning') return;
 

@@ -9,6 +9,7 @@ import { StateLimits } from '../../../limits.ts';
 import { plainPackr } from '../../../state/commands.ts';
 import { packedList } from '../../../state/packed-list.ts';
 import type { PackedReader } from '../../../state/packed-reader.ts';
+import type { StateContext } from '../../../state/state-context.ts';
 import type { StateTable } from '../../../state/state-table.ts';
 import { EarlyEnds } from './early-ends.ts';
 import { mergedOffsets, type Span, smallestPair } from './merging.ts';
@@ -43,6 +44,11 @@ export type Offsets = ReadonlyMap<number, QueueOffsets>;
 
 /** Finds the start of the segment that holds a position. */
 export type SegmentBases = Pick<Segments, 'baseOf'>;
+
+/** The parts of the broker state that the table uses. */
+interface Tables extends Pick<StateContext, 'featureLevel' | 'setting'> {
+  readonly topics: Topics;
+}
 
 /**
  * Records where the log may be trimmed, and each queue's minimum offset after that.
@@ -81,9 +87,7 @@ export class Segments {
     },
   };
   readonly earlyEnds: EarlyEnds = new EarlyEnds();
-  readonly #topics: Topics;
-  readonly #featureLevel: () => number;
-  readonly #retentionMs: () => number;
+  readonly #tables: Tables;
   #starts: SegmentStart[] = [];
   #bases: number[] = [];
   /** Size of the entries since the last place. */
@@ -98,10 +102,8 @@ export class Segments {
   /** Log time of the last entry that the key index may lack: it is deleted, or from before feature level 12. */
   deletedUntilMs = 0;
 
-  constructor(topics: Topics, featureLevel: () => number, retentionMs: () => number) {
-    this.#topics = topics;
-    this.#featureLevel = featureLevel;
-    this.#retentionMs = retentionMs;
+  constructor(tables: Tables) {
+    this.#tables = tables;
   }
 
   clear(): void {
@@ -140,19 +142,19 @@ export class Segments {
    * could lack.
    */
   beforeRaise(level: number, logTimeMs: number): void {
-    const beginsIndex = this.#featureLevel() < LevelOf.indexedDedupKeys && level >= LevelOf.indexedDedupKeys;
-    const [topic] = this.#topics.all();
+    const beginsIndex = this.#tables.featureLevel < LevelOf.indexedDedupKeys && level >= LevelOf.indexedDedupKeys;
+    const [topic] = this.#tables.topics.all();
     if (beginsIndex && topic !== undefined) this.deletedUntilMs = logTimeMs;
   }
 
   /** Counts an entry that is being applied. */
   grow(entryBytes: number): void {
-    if (this.#featureLevel() >= LevelOf.boundedPlaces) this.#entryBytes += entryBytes;
+    if (this.#tables.featureLevel >= LevelOf.boundedPlaces) this.#entryBytes += entryBytes;
   }
 
   /** Call it after each entry. */
   applied(entry: AppliedEntry, mayHoldData: boolean): void {
-    if (this.#featureLevel() < LevelOf.earlyEnds) return;
+    if (this.#tables.featureLevel < LevelOf.earlyEnds) return;
     this.earlyEnds.applied(entry, this.#bases.at(-1) ?? this.startPosition, mayHoldData);
   }
 
@@ -162,7 +164,7 @@ export class Segments {
     if (position <= this.startPosition || position === last?.position) return false;
     assert(last === undefined || position > last.position, 'segments start in the order of the log');
     const offsets: number[] = [];
-    for (const topic of this.#topics.all()) {
+    for (const topic of this.#tables.topics.all()) {
       for (const queue of topic.queues) {
         if (queue.notedOffset === queue.nextOffset) continue;
         queue.notedOffset = queue.nextOffset;
@@ -172,7 +174,8 @@ export class Segments {
     this.#starts.push(startOf([position, logTimeMs, offsets], this.#entryBytes));
     this.#bases.push(position);
     this.#entryBytes = 0;
-    const surplus = this.#featureLevel() < LevelOf.boundedPlaces ? 0 : this.#starts.length - StateLimits.maxTrimPlaces;
+    const surplus =
+      this.#tables.featureLevel < LevelOf.boundedPlaces ? 0 : this.#starts.length - StateLimits.maxTrimPlaces;
     for (let left = Math.min(surplus, MAX_MERGES_PER_SEGMENT); left > 0; left--) this.#merge();
     return surplus > 0;
   }
@@ -184,8 +187,11 @@ export class Segments {
       const logBytes = this.earlyEnds.bytesBetween(before.position, position);
       return { entryBytes, logBytes, durationMs: logTimeMs - before.logTimeMs };
     });
-    const boundsAge = this.#featureLevel() >= LevelOf.earlyEnds;
-    const at = smallestPair(spans, boundsAge ? segmentMsOf(this.#retentionMs()) : Number.POSITIVE_INFINITY);
+    const boundsAge = this.#tables.featureLevel >= LevelOf.earlyEnds;
+    const at = smallestPair(
+      spans,
+      boundsAge ? segmentMsOf(this.#tables.setting('retentionMs')) : Number.POSITIVE_INFINITY,
+    );
     const [dropped, next] = starts.slice(at, at + 2) as [SegmentStart, SegmentStart];
     const offsets = mergedOffsets(offsetsOf(dropped), offsetsOf(next));
     this.#starts = starts.toSpliced(
@@ -240,7 +246,7 @@ export class Segments {
   *#topicsAt(position: number): Iterable<[TopicState, QueueOffsets]> {
     for (const [topicId, offsets] of this.#offsetsAt(position)) {
       // The topic may be deleted. Ids are never reused, so a note cannot mean another topic.
-      const topic = this.#topics.withId(topicId);
+      const topic = this.#tables.topics.withId(topicId);
       if (topic !== undefined) yield [topic, offsets];
     }
   }
@@ -287,7 +293,7 @@ export class Segments {
   }
 
   #begin(position: number): void {
-    if (this.#featureLevel() >= LevelOf.indexedDedupKeys)
+    if (this.#tables.featureLevel >= LevelOf.indexedDedupKeys)
       this.deletedUntilMs = Math.max(this.deletedUntilMs, (this.#upTo(position).at(-1) as SegmentStart).logTimeMs);
     this.#starts = this.#starts.filter((start) => start.position > position);
     this.#bases = this.#bases.filter((base) => base > position);

@@ -2,7 +2,6 @@ import type { Budget, Task } from '../../../../base/task.ts';
 import { dlqTopicOf, retryTopicOf } from '../../../../protocol/names.ts';
 import type { AppliedEntry } from '../../../../replica/types.ts';
 import { LevelOf } from '../../../admin/settings/state/feature-level.ts';
-import type { SettingName } from '../../../admin/settings/state/settings.ts';
 import { queueIdOf, queueKey, type TopicState, type Topics, topicIdOf } from '../../../admin/topics/state/topics.ts';
 import type { GroupControls } from '../../../jobs/controls/state/group-controls.ts';
 import type { NoteTable } from '../../../jobs/notes/state/notes.ts';
@@ -11,8 +10,10 @@ import type { PopTable } from '../../../jobs/pop/state/pop-table.ts';
 import type { GroupBeginnings } from '../../../jobs/state/beginnings.ts';
 import type { WorkerGroups } from '../../../jobs/state/worker-groups.ts';
 import { StateLimits } from '../../../limits.ts';
+import type { Timers } from '../../../sending/delay/state/timers.ts';
 import type { CommandsIn } from '../../../state/command.ts';
 import type { CommandOf, PlainCommand } from '../../../state/commands.ts';
+import type { StateContext } from '../../../state/state-context.ts';
 import { type CommandHandler, type CommandResult, resultOf } from '../../../state/state-table.ts';
 import { type Backlogs, BROADCAST_PREFIX } from '../../../storage/retention/backlog/state/backlogs.ts';
 import type { Drops } from '../../../storage/retention/backlog/state/drops.ts';
@@ -21,7 +22,8 @@ import type { GROUP_COMMANDS } from './commands.ts';
 import type { GroupState, Groups } from './groups.ts';
 import type { QueueLocks } from './queue-locks.ts';
 
-export interface GroupCommandPorts {
+/** The parts of the broker state that the commands use. */
+interface Tables extends StateContext {
   readonly topics: Topics;
   readonly groups: Groups;
   readonly locks: QueueLocks;
@@ -32,15 +34,10 @@ export interface GroupCommandPorts {
   readonly notes: NoteTable;
   readonly controls: GroupControls;
   readonly retries: Retries;
+  readonly timers: Timers;
   readonly backlogs: Backlogs;
   readonly drops: Drops;
-  readonly featureLevel: () => number;
-  readonly setting: (name: SettingName) => number;
-  /** Delay of each level, ms. */
-  readonly delaysMs: () => readonly number[];
-  /** Deletes an internal topic, with everything that the tables store about it. */
-  readonly dropTopic: (topic: TopicState) => void;
-  readonly groupChanged: (group: string) => void;
+  dropTopic(topic: TopicState): void;
 }
 
 /** Below `LevelOf.lastingIdleGroups`, idle groups gave up their place above this share of the groups or offsets. */
@@ -54,14 +51,14 @@ export const broadcastPrefixOf = (group: string): string => `${BROADCAST_PREFIX}
 
 /** Applies the commands that change, delete or expire consumer groups. */
 export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
-  readonly #ports: GroupCommandPorts;
+  readonly #tables: Tables;
 
-  constructor(ports: GroupCommandPorts) {
-    this.#ports = ports;
+  constructor(tables: Tables) {
+    this.#tables = tables;
   }
 
   handle(command: CommandsIn<typeof GROUP_COMMANDS>, { index, logTimeMs }: AppliedEntry): CommandResult {
-    const { beginnings, featureLevel, groups, pop, groupChanged } = this.#ports;
+    const { beginnings, featureLevel, groups, pop, listener } = this.#tables;
     const changed = (group: string, isChanged: boolean): CommandResult => {
       if (isChanged) this.#membersChanged(group);
       return resultOf(null);
@@ -73,14 +70,14 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
         const error = this.#isForPops(command.group) ? 'GROUP_MODE_CONFLICT' : groups.join(command, index);
         if (error === null) this.#membersChanged(command.group);
         if (error === null && command.type === 'groupJoinClient' && command.retries)
-          this.#ports.topics.internal(retryTopicOf(command.group), 1);
+          this.#tables.topics.internal(retryTopicOf(command.group), 1);
         return resultOf(error);
       }
       case 'groupLeave':
         return changed(command.group, groups.leave(command.group, command.member, index));
       case 'groupExpire': {
         const { group, member, joinIndex } = command;
-        const isCounted = featureLevel() >= LevelOf.deathCounts;
+        const isCounted = featureLevel >= LevelOf.deathCounts;
         return changed(
           group,
           isCounted
@@ -104,9 +101,9 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
         const error = groups.resetOffset(group, topicId, queueId, offset, index);
         if (error === null) {
           pop.reset(group, topicId, queueId, offset, previous < 0 ? offset : previous);
-          if (featureLevel() >= LevelOf.groupBeginnings)
+          if (featureLevel >= LevelOf.groupBeginnings)
             beginnings.reset(group, [topicId, queueId, offset], previous < 0);
-          groupChanged(group);
+          listener?.onGroupChanged(group);
         }
         return resultOf(error, [previous]);
       }
@@ -120,7 +117,7 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
   }
 
   prepare(command: CommandsIn<typeof GROUP_COMMANDS>, index: number, budget: Budget): Task | null {
-    const { groups } = this.#ports;
+    const { groups } = this.#tables;
     switch (command.type) {
       case 'groupJoin':
       case 'groupJoinClient':
@@ -143,20 +140,20 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
    * (`../../retries/unfinished-retries.ts`).
    */
   #membersChanged(group: string): void {
-    const { featureLevel, groupChanged, pop } = this.#ports;
-    if (featureLevel() >= LevelOf.streamTakeover) pop.forgetCursors(group);
-    groupChanged(group);
+    const { featureLevel, listener, pop } = this.#tables;
+    if (featureLevel >= LevelOf.streamTakeover) pop.forgetCursors(group);
+    listener?.onGroupChanged(group);
   }
 
   /** Whether the group refuses members. A limit applies only to pops, so members would bypass it. */
   #isForPops(group: string): boolean {
-    return this.#ports.pop.isPopping(group) || this.#ports.controls.isLimited(group);
+    return this.#tables.pop.isPopping(group) || this.#tables.controls.isLimited(group);
   }
 
   /** Called after every command: marks its groups as used. Below feature level 7, the state has no times of use. */
   used(command: PlainCommand, logTimeMs: number): void {
-    const { groups, featureLevel } = this.#ports;
-    if (featureLevel() < LevelOf.groupRemoval) return;
+    const { groups, featureLevel } = this.#tables;
+    if (featureLevel < LevelOf.groupRemoval) return;
     if (command.type === 'offsetCommit') for (const [group] of command.commits) groups.used(group, logTimeMs);
     else if (command.type === 'featureLevelRaise') for (const { name } of groups.all()) groups.used(name, logTimeMs);
     else if (isSendBack(command)) groups.used(command.group, logTimeMs + this.#longestDelayMs(command.messages));
@@ -165,19 +162,19 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
 
   /** Longest delay until a message that was sent back is delivered again. Its group counts as used until then. */
   #longestDelayMs(messages: readonly (readonly [offset: number, delayLevel: number, delayMs: number])[]): number {
-    const delaysMs = this.#ports.delaysMs();
+    const { delaysMs } = this.#tables.timers.levels;
     return messages.reduce((longest, [, level, delayMs]) => Math.max(longest, delayMs, delaysMs[level - 1] ?? 0), 0);
   }
 
   #delete({ group: name, deadLetters }: CommandOf<'groupDelete'>, logTimeMs: number): CommandResult {
-    const { controls, groups, topics } = this.#ports;
+    const { controls, groups, topics } = this.#tables;
     const group = groups.named(name);
     if ((group ?? topics.named(dlqTopicOf(name)) ?? controls.of(name)) === undefined)
       return resultOf('GROUP_NOT_FOUND');
     if (group !== undefined && this.#isHandling(group, logTimeMs)) return resultOf('GROUP_IN_USE');
     if (!deadLetters && this.#wouldLoseLetters(name)) return resultOf('TOO_MANY');
     controls.dropGroup(name);
-    this.#ports.drops.dropGroup(name);
+    this.#tables.drops.dropGroup(name);
     const prefix = broadcastPrefixOf(name);
     for (const member of groups.withPrefix(prefix)) {
       // With a further %, the name may belong to another broadcasting group: such offsets are left to expire.
@@ -187,7 +184,7 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
   }
 
   #forget({ group: name, topicId }: CommandOf<'groupForget'>, logTimeMs: number): CommandResult {
-    const { backlogs, groups, pop, topics } = this.#ports;
+    const { backlogs, groups, pop, topics } = this.#tables;
     const group = groups.named(name);
     const topic = topics.withId(topicId);
     if (group === undefined || topic === undefined) return resultOf(null, [0, 0]);
@@ -199,14 +196,14 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
     const own = backlogs.of(group).filter(({ queue }) => queue.topic === topic);
     const messages = own.reduce((sum, backlog) => sum + backlogs.countBefore(backlog, backlog.queue.nextOffset), 0);
     pop.forgetTopic(name, topic);
-    this.#ports.beginnings.dropGroup(name, topicId);
-    this.#ports.keptOrders.dropGroup(name, topicId);
-    this.#ports.notes.dropGroup(name, topicId);
+    this.#tables.beginnings.dropGroup(name, topicId);
+    this.#tables.keptOrders.dropGroup(name, topicId);
+    this.#tables.notes.dropGroup(name, topicId);
     return resultOf(null, [groups.forgetTopic(group, topic), messages]);
   }
 
   #isHandling(group: GroupState, logTimeMs: number): boolean {
-    return group.members.size > 0 || this.#ports.pop.hasInvisible(group.name, logTimeMs);
+    return group.members.size > 0 || this.#tables.pop.hasInvisible(group.name, logTimeMs);
   }
 
   /** Checks each group again, because it may have been used since the leader proposed to expire it. */
@@ -224,14 +221,14 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
    * before the first retained message. For a group that is already deleted: whether all its dead letters are removed.
    */
   hasExpired(name: string, logTimeMs: number): boolean {
-    const { groups, pop, setting, topics } = this.#ports;
+    const { groups, pop, topics } = this.#tables;
     const group = groups.named(name);
     const dead = topics.named(dlqTopicOf(name))?.queues[0];
     if (group === undefined) return dead !== undefined && dead.minOffset >= dead.nextOffset;
-    const idleMs = setting('groupIdleMs');
+    const idleMs = this.#tables.setting('groupIdleMs');
     if (idleMs === 0 || group.members.size > 0 || group.usedMs + idleMs > logTimeMs || pop.isPopping(name))
       return false;
-    if (this.#ports.controls.isPaused(name) || this.#keepsItsPlace(group)) return false;
+    if (this.#tables.controls.isPaused(name) || this.#keepsItsPlace(group)) return false;
     if (this.#wouldLoseLetters(name)) return false;
     const retry = topics.named(retryTopicOf(name));
     const retried = retry?.queues[0];
@@ -248,46 +245,46 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
 
   /** A group that expired would begin as a new one, and miss the messages that were sent while it was away. */
   #keepsItsPlace(group: GroupState): boolean {
-    const { backlogs, featureLevel, groups, setting } = this.#ports;
+    const { backlogs, featureLevel, groups } = this.#tables;
     const isCrowded =
       groups.size > CROWDED_SHARE * groups.maxGroups || groups.offsetCount > CROWDED_SHARE * StateLimits.maxOffsets;
-    const givesWay = isCrowded && featureLevel() < LevelOf.lastingIdleGroups;
-    if (!givesWay && setting('groupIdleIsSet') === 0 && backlogs.consumesKeptTopic(group)) return true;
+    const givesWay = isCrowded && featureLevel < LevelOf.lastingIdleGroups;
+    if (!givesWay && this.#tables.setting('groupIdleIsSet') === 0 && backlogs.consumesKeptTopic(group)) return true;
     return backlogs.of(group).some(({ isKept }) => isKept);
   }
 
   /** Topics of dead letters outlive their groups, so the limit of groups does not bound their number. */
   get #hasRoomForLetters(): boolean {
-    return this.#ports.topics.count < StateLimits.maxTopics + 3 * StateLimits.maxGroupsSinceV7;
+    return this.#tables.topics.count < StateLimits.maxTopics + 3 * StateLimits.maxGroupsSinceV7;
   }
 
   /** Whether the group must stay for the sake of its dead letters. Below feature level 15, they went with it. */
   #wouldLoseLetters(name: string): boolean {
-    const { featureLevel, retries } = this.#ports;
-    return featureLevel() >= LevelOf.lastingLetters && !this.#hasRoomForLetters && (retries.countDead(name) ?? 0) > 0;
+    const { featureLevel, retries } = this.#tables;
+    return featureLevel >= LevelOf.lastingLetters && !this.#hasRoomForLetters && (retries.countDead(name) ?? 0) > 0;
   }
 
   /** Deletes the group. @returns number of dead letters that stay; below feature level 15, with the retried ones */
   #end(name: string, deadLetters: boolean): number {
-    const { featureLevel, groups, groupChanged, pop, retries, topics, dropTopic } = this.#ports;
+    const { featureLevel, groups, listener, pop, retries, topics } = this.#tables;
     pop.dropGroup(name);
-    this.#ports.workerGroups.dropGroup(name);
-    this.#ports.beginnings.dropGroup(name);
-    this.#ports.keptOrders.dropGroup(name);
-    this.#ports.notes.dropGroup(name);
-    this.#ports.locks.dropGroup(name);
+    this.#tables.workerGroups.dropGroup(name);
+    this.#tables.beginnings.dropGroup(name);
+    this.#tables.keptOrders.dropGroup(name);
+    this.#tables.notes.dropGroup(name);
+    this.#tables.locks.dropGroup(name);
     groups.delete(name);
     const retry = topics.named(retryTopicOf(name));
-    if (retry !== undefined) dropTopic(retry);
+    if (retry !== undefined) this.#tables.dropTopic(retry);
     const dead = topics.named(dlqTopicOf(name));
     const kept = dead?.queues[0] === undefined ? 0 : dead.queues[0].nextOffset - dead.queues[0].minOffset;
     const stays = kept > 0 && !deadLetters && this.#hasRoomForLetters;
-    if (dead !== undefined && !stays) dropTopic(dead);
+    if (dead !== undefined && !stays) this.#tables.dropTopic(dead);
     retries.dropGroup(name, !stays);
     // Restarts waiting pops of the group, so that they do not miss the next message.
-    groupChanged(name);
+    listener?.onGroupChanged(name);
 
     if (!stays) return 0;
-    return featureLevel() < LevelOf.lastingLetters ? kept : (retries.countDead(name) ?? 0);
+    return featureLevel < LevelOf.lastingLetters ? kept : (retries.countDead(name) ?? 0);
   }
 }

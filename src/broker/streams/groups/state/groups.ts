@@ -7,6 +7,7 @@ import { LevelOf } from '../../../admin/settings/state/feature-level.ts';
 import { queueKey, type TopicState, type Topics, topicIdOf } from '../../../admin/topics/state/topics.ts';
 import { StateLimits } from '../../../limits.ts';
 import type { CommandOf } from '../../../state/commands.ts';
+import type { StateContext } from '../../../state/state-context.ts';
 import type { Tokens } from '../../../state/tokens.ts';
 import { applyDrop, type OffsetDrop, offsetDrops } from '../../offsets/state/offset-drops.ts';
 import { type AssignableTopic, type Assigned, samePlan } from './assignment/assign.ts';
@@ -88,6 +89,14 @@ export type Join = CommandOf<'groupJoin'> | CommandOf<'groupJoinBy'> | CommandOf
 
 const OK = 0;
 
+/** The parts of the broker state that the table uses. */
+interface Tables extends StateContext {
+  readonly topics: Topics;
+  readonly tokens: Tokens;
+  readonly retries: OffsetListener;
+  readonly readers: { groupBegins(group: string, topicId: number): void };
+}
+
 /**
  * Consumer groups: members, owners and offsets, all in the log.
  *
@@ -95,19 +104,15 @@ const OK = 0;
  * pulls and commits of an earlier epoch are rejected. So a queue never has two valid owners, even if one hangs.
  */
 export class Groups {
-  readonly #topics: Topics;
-  readonly #brokerName: string;
   readonly hangCounts = new HangCounts();
   readonly deathCounts = new DeathCounts();
   readonly #byName = new Map<string, GroupState>();
   /** Sorted by name. Sorting 50,000 groups for each snapshot or scrape would be a long turn of the event loop. */
   #sorted: GroupState[] = [];
   readonly #assignments: Assignments;
-  readonly #findTopic: FindTopic = (name) => this.#topics.named(name);
-  readonly #settled = new SettledGroups(this.#findTopic, () => this.#featureLevel());
-  readonly #listener: OffsetListener;
-  readonly #featureLevel: () => number;
-  readonly #tokens: Tokens;
+  readonly #findTopic: FindTopic = (name) => this.#tables.topics.named(name);
+  readonly #settled: SettledGroups;
+  readonly #tables: Tables;
   /** Number of offsets in all groups; at most StateLimits.maxOffsets. */
   #offsetCount = 0;
   /**
@@ -121,8 +126,6 @@ export class Groups {
    * or the state was replaced. Not part of the state.
    */
   rewinds = 0;
-  /** Called when a group gets an offset in a queue in which it had none. */
-  onBegin: ((group: string, topicId: number) => void) | null = null;
   /** Result of the last preparation. Its entry uses it, unless the entry is refused or is a repetition. */
   #prepared: {
     readonly index: number;
@@ -130,19 +133,10 @@ export class Groups {
     readonly drops?: OffsetDrop[] | undefined;
   } | null = null;
 
-  constructor(
-    topics: Topics,
-    brokerName: string,
-    listener: OffsetListener,
-    featureLevel: () => number,
-    tokens: Tokens,
-  ) {
-    this.#tokens = tokens;
-    this.#featureLevel = featureLevel;
-    this.#topics = topics;
-    this.#brokerName = brokerName;
-    this.#listener = listener;
-    this.#assignments = new Assignments(brokerName, featureLevel);
+  constructor(tables: Tables) {
+    this.#tables = tables;
+    this.#assignments = new Assignments(tables.brokerName, tables);
+    this.#settled = new SettledGroups(this.#findTopic, tables);
   }
 
   named(group: string): GroupState | undefined {
@@ -196,7 +190,7 @@ export class Groups {
   }
 
   get maxGroups(): number {
-    return this.#featureLevel() < LevelOf.manyGroups ? StateLimits.maxGroups : StateLimits.maxGroupsSinceV7;
+    return this.#tables.featureLevel < LevelOf.manyGroups ? StateLimits.maxGroups : StateLimits.maxGroupsSinceV7;
   }
 
   /**
@@ -243,7 +237,8 @@ export class Groups {
 
     const member = memberOf(command, index);
     // Self-assigned members own no queues in this state, so no rebalance would notify the other members.
-    if (command.strategy === 'byClients' && !group.members.has(member.name)) group.epoch = this.#tokens.of(index);
+    if (command.strategy === 'byClients' && !group.members.has(member.name))
+      group.epoch = this.#tables.tokens.of(index);
     const isUnmoved = this.#settled.isUnmovedBy(group, member, planOf(command));
     group.members.set(member.name, member);
     if (isUnmoved) return null;
@@ -258,7 +253,8 @@ export class Groups {
   #refusalOf(command: Join): ErrorCode | null {
     // One missing topic must not keep members from their other topics. Its queues are assigned when it is created.
     const lacksAllTopics =
-      command.type !== 'groupJoinClient' && command.topics.every((topic) => this.#topics.named(topic) === undefined);
+      command.type !== 'groupJoinClient' &&
+      command.topics.every((topic) => this.#tables.topics.named(topic) === undefined);
     if (lacksAllTopics) return 'TOPIC_NOT_FOUND';
 
     const known = this.#byName.get(command.group);
@@ -303,7 +299,7 @@ export class Groups {
    */
   *prepareTopic(topic: string, after: AssignableTopic | undefined, index: number, budget: Budget): Task {
     const find: FindTopic = (name) => (name === topic ? after : this.#findTopic(name));
-    const dropped = after === undefined ? this.#topics.named(topic) : undefined;
+    const dropped = after === undefined ? this.#tables.topics.named(topic) : undefined;
     const drops = dropped === undefined ? undefined : yield* offsetDrops(this.consumersOf(dropped), dropped, budget);
     const changes = yield* this.#changesFor(topic, find, index, budget);
     this.#prepared = { index, changes, drops };
@@ -314,7 +310,7 @@ export class Groups {
     const group = this.#byName.get(name);
     if (group === undefined) return;
 
-    const made = { name: retryTopicOf(name), placement: this.#topics.ownPlacement(1) };
+    const made = { name: retryTopicOf(name), placement: this.#tables.topics.ownPlacement(1) };
     const find: FindTopic = (topic) => this.#findTopic(topic) ?? (topic === made.name ? made : undefined);
     const change = yield* this.#changeOf(group, find, index, budget);
     this.#prepared = { index, changes: [change] };
@@ -336,11 +332,11 @@ export class Groups {
     const { parts, memorable } = yield* this.#assignments.of(after, find, budget);
 
     // A topic that is not here yet is the one that the entry creates.
-    const idOf = (topic: string): number => this.#topics.named(topic)?.id ?? this.#topics.nextTopicId;
-    const shares = sharesOf(parts, this.#brokerName, idOf);
+    const idOf = (topic: string): number => this.#tables.topics.named(topic)?.id ?? this.#tables.topics.nextTopicId;
+    const shares = sharesOf(parts, this.#tables.brokerName, idOf);
 
     const owned = this.#byName.get(name)?.owned ?? new Map<number, OwnedQueue>();
-    const rebalance = yield* Rebalance.of(owned, members, shares, this.#tokens.of(index), budget);
+    const rebalance = yield* Rebalance.of(owned, members, shares, this.#tables.tokens.of(index), budget);
     return { name, memorable, rebalance };
   }
 
@@ -364,7 +360,7 @@ export class Groups {
     if (joinIndex !== 0 && member.joinIndex !== joinIndex) return false;
 
     group.members.delete(memberName);
-    group.epoch = this.#tokens.of(index);
+    group.epoch = this.#tables.tokens.of(index);
     this.#rebalance(group, index);
     return true;
   }
@@ -383,7 +379,7 @@ export class Groups {
 
     for (const [key, { owner, topicId, queueId }] of group.owned) {
       const offset = group.offsets.get(key);
-      const isUndone = offset !== undefined && offset < (this.#topics.queue(topicId, queueId)?.nextOffset ?? 0);
+      const isUndone = offset !== undefined && offset < (this.#tables.topics.queue(topicId, queueId)?.nextOffset ?? 0);
       if (owner !== memberName || !isUndone) continue;
 
       if (hangs) this.hangCounts.note(groupName, key, offset);
@@ -424,7 +420,7 @@ export class Groups {
       this.deathCounts.released(groupName, key);
       // Can be missing while the group has no members: offsets with an empty member name are accepted then.
       const queue = group.owned.get(key);
-      if (queue !== undefined) handOver(group, queue, this.#tokens.of(index));
+      if (queue !== undefined) handOver(group, queue, this.#tables.tokens.of(index));
       return OK;
     });
   }
@@ -435,7 +431,7 @@ export class Groups {
     if (group === undefined || queue === undefined) return false;
     if (queue.ownerEpoch !== epoch || queue.owner === queue.target) return false;
 
-    handOver(group, queue, this.#tokens.of(index));
+    handOver(group, queue, this.#tables.tokens.of(index));
     return true;
   }
 
@@ -470,7 +466,7 @@ export class Groups {
     [topicId, queueId, offset, epoch]: QueueOffset,
     mayRewind = false,
   ): number {
-    const queue = this.#topics.queue(topicId, queueId);
+    const queue = this.#tables.topics.queue(topicId, queueId);
     if (queue === undefined) return ERRORS.QUEUE_NOT_FOUND.number;
     // Each member of a broadcasting group consumes the whole queue at its own pace, so the group has no common offset.
     if (member !== '' && group.plan.strategy === 'broadcasting') return ERRORS.GROUP_MODE_CONFLICT.number;
@@ -496,11 +492,11 @@ export class Groups {
     // An ordinary commit never moves an offset back, because it may be a late retry of an earlier commit.
     if (old === undefined || offset > old) {
       group.offsets.set(key, offset);
-      this.#listener.committed(group, key, offset);
+      this.#tables.retries.committed(group, key, offset);
     } else if (mayRewind && Math.max(offset, queue.minOffset) < old) {
       this.rewinds++;
       group.offsets.set(key, Math.max(offset, queue.minOffset));
-      this.#listener.reset(group, key);
+      this.#tables.retries.reset(group, key);
     }
     return OK;
   }
@@ -509,7 +505,7 @@ export class Groups {
   #countOffset({ name }: GroupState, topicId: number): void {
     this.#offsetCount++;
     this.rewinds++;
-    this.onBegin?.(name, topicId);
+    this.#tables.readers.groupBegins(name, topicId);
     const known = this.#consumers.get(topicId);
     if (known !== name && known !== null) this.#consumers.set(topicId, known === undefined ? name : null);
   }
@@ -527,7 +523,7 @@ export class Groups {
    * rejected.
    */
   resetOffset(groupName: string, topicId: number, queueId: number, offset: number, index: number): ErrorCode | null {
-    const place = this.#topics.queue(topicId, queueId);
+    const place = this.#tables.topics.queue(topicId, queueId);
     if (place === undefined) return 'QUEUE_NOT_FOUND';
     // An offset beyond the end would silently skip all messages up to it, and the lag would be negative.
     if (offset > place.nextOffset) return 'OFFSET_OUT_OF_RANGE';
@@ -540,23 +536,23 @@ export class Groups {
 
     if (!group.offsets.has(key)) {
       this.#countOffset(group, topicId);
-      if (this.#featureLevel() >= LevelOf.presetOffsets) group.preset.add(key);
+      if (this.#tables.featureLevel >= LevelOf.presetOffsets) group.preset.add(key);
     }
     if (offset < (group.offsets.get(key) ?? 0)) this.rewinds++;
     group.offsets.set(key, offset);
     if (isSelfAssigned(group)) group.preset.add(key);
-    this.#listener.reset(group, key);
+    this.#tables.retries.reset(group, key);
 
     const queue = group.owned.get(key);
-    if (queue !== undefined && queue.owner !== '') queue.ownerEpoch = this.#tokens.of(index);
-    group.epoch = this.#tokens.of(index);
+    if (queue !== undefined && queue.owner !== '') queue.ownerEpoch = this.#tables.tokens.of(index);
+    group.epoch = this.#tables.tokens.of(index);
     group.resetEpoch = group.epoch;
     return null;
   }
 
   /** Removes the group's offsets in a topic. @returns how many */
   forgetTopic(group: GroupState, topic: TopicState): number {
-    for (const { queueId } of topic.queues) this.#listener.reset(group, queueKey(topic.id, queueId));
+    for (const { queueId } of topic.queues) this.#tables.retries.reset(group, queueKey(topic.id, queueId));
     dropQueues(group.preset, topic);
     const count = dropQueues(group.offsets, topic);
     this.#offsetCount -= count;
@@ -568,7 +564,7 @@ export class Groups {
    * @returns sorted names of the groups that have members
    */
   renewEpochs(index: number): string[] {
-    const token = this.#tokens.of(index);
+    const token = this.#tables.tokens.of(index);
     const groups = this.withMembers();
     for (const group of groups) {
       group.epoch = token;
@@ -584,7 +580,7 @@ export class Groups {
     const group = this.#byName.get(name);
     if (group === undefined || group.owned.size === 0) return;
 
-    group.epoch = this.#tokens.of(index);
+    group.epoch = this.#tables.tokens.of(index);
     for (const queue of group.owned.values()) {
       if (queue.topicId === topicId && queue.owner !== '') queue.ownerEpoch = group.epoch;
     }
@@ -595,7 +591,7 @@ export class Groups {
     const groups = this.withMembers();
     for (const group of groups) {
       group.members.clear();
-      group.epoch = this.#tokens.of(index);
+      group.epoch = this.#tables.tokens.of(index);
       this.#rebalance(group, index);
     }
     return groups.map(({ name }) => name);
@@ -670,7 +666,7 @@ export class Groups {
     this.#settled.unsettle(group);
 
     const changed = rebalance.applyTo(group);
-    if (changed) group.epoch = this.#tokens.of(index);
+    if (changed) group.epoch = this.#tables.tokens.of(index);
     return changed;
   }
 

@@ -2,6 +2,7 @@ import { ERRORS } from '../../../../protocol/errors.ts';
 import type { AppliedEntry } from '../../../../replica/types.ts';
 import { LevelOf } from '../../../admin/settings/state/feature-level.ts';
 import { queueKey, type Topics } from '../../../admin/topics/state/topics.ts';
+import type { PopTable } from '../../../jobs/pop/state/pop-table.ts';
 import { StateLimits } from '../../../limits.ts';
 import type { CommandsIn } from '../../../state/command.ts';
 import type { CommandOf } from '../../../state/commands.ts';
@@ -10,6 +11,13 @@ import type { LOCK_COMMANDS } from './commands.ts';
 import type { GroupState, Groups, QueueLock } from './groups.ts';
 
 type PackedLocks = readonly [group: string, locks: readonly (readonly [key: number, holder: string, index: number])[]];
+
+/** The parts of the broker state that the table uses. */
+interface Tables {
+  readonly topics: Topics;
+  readonly groups: Groups;
+  readonly pop: PopTable;
+}
 
 /**
  * The locks with which RocketMQ's orderly consumers keep each other out of a queue. They are stored in
@@ -23,16 +31,12 @@ type PackedLocks = readonly [group: string, locks: readonly (readonly [key: numb
 export class QueueLocks implements StateTable, CommandHandler<typeof LOCK_COMMANDS> {
   readonly name = 'queueLocks';
   readonly level = LevelOf.queueLocks;
-  readonly #groups: Groups;
-  readonly #topics: Topics;
-  readonly #isPopping: (group: string) => boolean;
+  readonly #tables: Tables;
   readonly #locking = new Set<GroupState>();
   #size = 0;
 
-  constructor(groups: Groups, topics: Topics, isPopping: (group: string) => boolean) {
-    this.#groups = groups;
-    this.#topics = topics;
-    this.#isPopping = isPopping;
+  constructor(tables: Tables) {
+    this.#tables = tables;
   }
 
   get size(): number {
@@ -65,7 +69,7 @@ export class QueueLocks implements StateTable, CommandHandler<typeof LOCK_COMMAN
   }
 
   #unlock(command: CommandOf<'queuesUnlock'>): CommandResult {
-    const group = this.#groups.named(command.group);
+    const group = this.#tables.groups.named(command.group);
     if (group === undefined) return resultOf(null);
 
     for (const [topicId, queueId] of command.queues) {
@@ -78,13 +82,14 @@ export class QueueLocks implements StateTable, CommandHandler<typeof LOCK_COMMAN
 
   /** The holder need not be a member: a client that has lost its broker renews its locks before its next heartbeat. */
   #lock({ group: name, member: holder, queues }: CommandOf<'queuesLock'>, index: number): CommandResult {
-    const group = this.#groups.named(name);
+    const group = this.#tables.groups.named(name);
     if (group === undefined) return resultOf('GROUP_NOT_FOUND');
-    const isInOtherMode = group.members.size > 0 ? group.plan.strategy !== 'byClients' : this.#isPopping(name);
+    const isInOtherMode =
+      group.members.size > 0 ? group.plan.strategy !== 'byClients' : this.#tables.pop.isPopping(name);
     if (isInOtherMode) return resultOf('NOT_OWNER');
 
     const errors = queues.map(([topicId, queueId]): number => {
-      if (this.#topics.queue(topicId, queueId) === undefined) return ERRORS.QUEUE_NOT_FOUND.number;
+      if (this.#tables.topics.queue(topicId, queueId) === undefined) return ERRORS.QUEUE_NOT_FOUND.number;
 
       const key = queueKey(topicId, queueId);
       const old = group.locks?.get(key);
@@ -117,7 +122,7 @@ export class QueueLocks implements StateTable, CommandHandler<typeof LOCK_COMMAN
 
   /** Called before the group is deleted. */
   dropGroup(name: string): void {
-    const group = this.#groups.named(name);
+    const group = this.#tables.groups.named(name);
     if (group === undefined) return;
     for (const key of group.locks?.keys() ?? []) this.#remove(group, key);
   }
@@ -137,7 +142,7 @@ export class QueueLocks implements StateTable, CommandHandler<typeof LOCK_COMMAN
 
   unpack(packed: unknown): void {
     for (const [name, locks] of packed as PackedLocks[]) {
-      const group = this.#groups.named(name) as GroupState;
+      const group = this.#tables.groups.named(name) as GroupState;
       for (const [key, holder, index] of locks) this.#put(group, key, { holder, index });
     }
   }

@@ -16,6 +16,7 @@ import type { CommandOf, PlainCommand } from '../../../state/commands.ts';
 import type { PackedReader } from '../../../state/packed-reader.ts';
 import { CapturedTable } from '../../../state/packed-writer.ts';
 import { PreparedDrop } from '../../../state/prepared-drop.ts';
+import type { StateContext } from '../../../state/state-context.ts';
 import {
   type CommandHandler,
   type CommandResult,
@@ -29,7 +30,7 @@ import type { DeadLetterReasons } from './dead-letter-reasons.ts';
 import { OffsetRanges } from './offset-ranges.ts';
 
 /** Delays references until they are due (implemented by Timers). */
-export interface ReferenceDeferral {
+interface ReferenceDeferral {
   /** @param dueMs log time */
   deferReference(reference: DeliveryReference, referencePosition: number, dueMs: number, entry: AppliedEntry): void;
   deferReferenceAtLevel(
@@ -40,16 +41,12 @@ export interface ReferenceDeferral {
   ): void;
 }
 
-/** The parts of the state that retries depend on. */
-export interface RetryPorts {
+/** The parts of the broker state that the table uses. */
+interface Tables extends StateContext {
   readonly topics: Topics;
-  readonly groups: () => Groups;
-  readonly deferral: () => ReferenceDeferral;
-  readonly reasons: DeadLetterReasons;
-  /** @returns the offset that the reference got, or −1 when its queue does not exist */
-  placeReference(reference: DeliveryReference, referencePosition: number, logTimeMs: number): number;
-  groupChanged(group: string): void;
-  featureLevel(): number;
+  readonly groups: Groups;
+  readonly timers: ReferenceDeferral;
+  readonly deadLetterReasons: DeadLetterReasons;
 }
 
 /**
@@ -146,7 +143,7 @@ function* copyMarks(group: string, marks: SortedRows, budget: Budget): Task<Capt
  */
 export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COMMANDS>, OffsetListener {
   readonly name = 'retries';
-  readonly #ports: RetryPorts;
+  readonly #tables: Tables;
   /** By group, then by queue key: offsets at or above the committed one. */
   #sentBack = new Map<string, Map<number, OffsetRanges>>();
   #sentBackCount = 0;
@@ -155,8 +152,8 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   readonly #marks = new Map<string, SortedRows>();
   #markCount = 0;
 
-  constructor(ports: RetryPorts) {
-    this.#ports = ports;
+  constructor(tables: Tables) {
+    this.#tables = tables;
   }
 
   /** Whether any of the `count` offsets from `offset` on was sent back. */
@@ -210,27 +207,27 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
 
   prepare(command: CommandsIn<typeof RETRY_COMMANDS>, index: number, budget: Budget): Task | null {
     if (command.type !== 'retryTopicMake' || command.dead) return null;
-    return this.#ports.groups().prepareRetryTopic(command.group, index, budget);
+    return this.#tables.groups.prepareRetryTopic(command.group, index, budget);
   }
 
   /** A group has at most two internal topics, of one queue each, so the number of groups bounds theirs. */
   #make({ group, dead }: CommandOf<'retryTopicMake'>, index: number): CommandResult {
-    const groups = this.#ports.groups();
+    const groups = this.#tables.groups;
     if (groups.named(group) === undefined) return refused('GROUP_NOT_FOUND');
 
-    this.#ports.topics.internal(dead ? dlqTopicOf(group) : retryTopicOf(group), 1);
+    this.#tables.topics.internal(dead ? dlqTopicOf(group) : retryTopicOf(group), 1);
 
     // Members get the retry queue now, not when the first retry is due. Otherwise they could consume that retry late.
     if (!dead) {
       const hasChanged = groups.retryTopicMade(group, index);
-      if (hasChanged) this.#ports.groupChanged(group);
+      if (hasChanged) this.#tables.listener?.onGroupChanged(group);
     }
     return { error: OK, results: NONE };
   }
 
   #sendBack(command: SendBackCommand, entry: AppliedEntry, placed: PlacedReferences): CommandResult {
     const { member, topicId, queueId, epoch, messages } = command;
-    const group = this.#ports.groups().named(command.group);
+    const group = this.#tables.groups.named(command.group);
     if (group === undefined) return refused('UNKNOWN_MEMBER');
 
     // A previous owner that was paused must not send back messages that the next owner is processing.
@@ -250,7 +247,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
 
       const reference = placed.references[i] as DeliveryReference;
       // The topic was created before this command was proposed, and internal topics live as long as their group.
-      const queue = this.#ports.topics.queue(reference.topicId, reference.queueId);
+      const queue = this.#tables.topics.queue(reference.topicId, reference.queueId);
       if (queue === undefined) return ERRORS.QUEUE_NOT_FOUND.number;
 
       if (!isLate) this.#remember(group.name, key, offset, 1);
@@ -261,9 +258,9 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
         return OK;
       }
 
-      const deadLetterOffset = this.#ports.placeReference(reference, position, entry.logTimeMs);
+      const deadLetterOffset = this.#tables.placeReference(reference, position, entry.logTimeMs);
       if (command.type === 'sendBackFor' && deadLetterOffset >= 0) {
-        this.#ports.reasons.note(group.name, deadLetterOffset, member, command.reason);
+        this.#tables.deadLetterReasons.note(group.name, deadLetterOffset, member, command.reason);
       }
       return OK;
     });
@@ -287,7 +284,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
       if (offset < committed || this.isSentBack(group, key, offset, count)) return false;
 
       const added = own.add(offset, offset + count);
-      return added === count && this.#ports.topics.queue(topicId, queueId) !== undefined;
+      return added === count && this.#tables.topics.queue(topicId, queueId) !== undefined;
     });
     if (!areAllNew || !this.#hasCapacity(group, key, own.size)) return refused('NOT_READY');
 
@@ -306,7 +303,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     delayLevel: number,
     delayMs: number,
   ): void {
-    const deferral = this.#ports.deferral();
+    const deferral = this.#tables.timers;
     if (delayMs > 0) deferral.deferReference(reference, position, entry.logTimeMs + delayMs, entry);
     else deferral.deferReferenceAtLevel(reference, position, delayLevel, entry);
   }
@@ -372,7 +369,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
    * ones, and from feature level 15 on the retried ones, too. Marks may change between the steps.
    */
   *unneededLetters(group: string, budget: Budget): Task<number[]> {
-    const includesRetried = this.#ports.featureLevel() >= LevelOf.lastingLetters;
+    const includesRetried = this.#tables.featureLevel >= LevelOf.lastingLetters;
     const marks = this.#marks.get(group);
     const numbers = marks === undefined ? [] : atOnce(marks.copy(NO_LIMIT));
 
@@ -391,7 +388,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
    */
   thinned(group: string): void {
     const marks = this.#marks.get(group);
-    if (marks === undefined || this.#keepsLastingMarks || this.#ports.featureLevel() < LevelOf.lastingLetters) return;
+    if (marks === undefined || this.#keepsLastingMarks || this.#tables.featureLevel < LevelOf.lastingLetters) return;
 
     const { gaps, minOffset, nextOffset } = this.#lettersOf(group) as QueueState;
     const left = new SortedRows(MARK_COLUMNS);
@@ -441,7 +438,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   }
 
   #lettersOf(group: string): QueueState | undefined {
-    return this.#ports.topics.named(dlqTopicOf(group))?.queues[0];
+    return this.#tables.topics.named(dlqTopicOf(group))?.queues[0];
   }
 
   /** Number of the group's stored letters that were retried, replayed or removed. Gaps are not among them. */
@@ -492,7 +489,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
 
     const marks = this.#marks.getOrInsertComputed(group, () => new SortedRows(MARK_COLUMNS));
 
-    if (!this.#keepsLastingMarks || this.#ports.featureLevel() < LevelOf.lastingMarks) {
+    if (!this.#keepsLastingMarks || this.#tables.featureLevel < LevelOf.lastingMarks) {
       this.#markCount -= marks.deleteBelow(queue.minOffset);
     }
 

@@ -5,10 +5,7 @@ import { FEATURE_LEVELS } from '../../../../../src/broker/admin/settings/state/f
 import type { QueueState } from '../../../../../src/broker/admin/topics/state/topics.ts';
 import { encodeDelivery, WHOLE_BATCH } from '../../../../../src/broker/sending/references/state/delivery.ts';
 import { decodeCommand, encodeCommand } from '../../../../../src/broker/state/commands.ts';
-import {
-  RelocatedBatches,
-  type RelocatedBatchesPorts,
-} from '../../../../../src/broker/storage/retention/relocation/state/relocated-batches.ts';
+import { RelocatedBatches } from '../../../../../src/broker/storage/retention/relocation/state/relocated-batches.ts';
 import { StoredEntries } from '../../../../../src/broker/storage/search/stored-entries.ts';
 import { ENTRY_HEADER_BYTES } from '../../../../../src/log/layout.ts';
 import { ERRORS } from '../../../../../src/protocol/errors.ts';
@@ -575,8 +572,8 @@ describe('what is still needed is relocated to the log’s head', () => {
     const counted = (base: number) => ({ valueOf: () => ++compared && base });
     const relocated = new RelocatedBatches({
       segments: { startPosition: segments * SEGMENT, bases: [] },
-      featureLevel: () => FEATURE_LEVELS.v4,
-    } as unknown as RelocatedBatchesPorts);
+      featureLevel: FEATURE_LEVELS.v4,
+    } as unknown as ConstructorParameters<typeof RelocatedBatches>[0]);
     const places = Array.from({ length: names }, (_, i) => [i * 10 * SEGMENT + 1, (segments + 9) * SEGMENT + i, 0]);
     const bases = Array.from({ length: segments }, (_, i) => counted(i * SEGMENT));
     relocated.unpack([new Uint8Array(Float64Array.from(places.flat()).buffer), bases, [], new Uint8Array(0)]);

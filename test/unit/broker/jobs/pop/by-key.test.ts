@@ -211,7 +211,7 @@ describe('limits', () => {
     const before = { ...StateLimits };
     Object.assign(StateLimits, { maxPopWaiting: 1_000 });
     onTestFinished(() => void Object.assign(StateLimits, before));
-    const room = new WaitingRoom(() => NEWEST_FEATURE_LEVEL).messagesFor(undefined);
+    const room = new WaitingRoom({ featureLevel: NEWEST_FEATURE_LEVEL }).messagesFor(undefined);
     const broker = brokerWith('a'.repeat(room / 2));
     broker.store(`${'a'.repeat(room / 2)}bac`);
     const stuck = broker.change(broker.consumer, await broker.take(), 0, FAILED);
@@ -224,7 +224,7 @@ describe('limits', () => {
   test.each([FEATURE_LEVELS.v9, FEATURE_LEVELS.v10])(
     'at feature level %i, queues with a backlog leave room for another one',
     (level) => {
-      const room = new WaitingRoom(() => level);
+      const room = new WaitingRoom({ featureLevel: level });
       const queues = Array.from({ length: 50 }, (_, queueId) => new PopQueue('g', 1, queueId, 0));
       for (let round = 0; round < 100; round++) {
         for (const queue of queues) {

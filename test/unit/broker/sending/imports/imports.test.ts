@@ -46,7 +46,7 @@ test('a deleted topic leaves no rows', () => {
 });
 
 test('a full table drops the row that has not changed for longest', () => {
-  const imports = new Imports(() => true);
+  const imports = new Imports(ready().machine);
   const put = (digest: number): unknown =>
     imports.handle({ type: 'importRecord', topicId: 1, digest: String(digest), ...FINISHED, replaces: true });
   for (let digest = 0; digest < StateLimits.maxImports; digest++) put(digest);

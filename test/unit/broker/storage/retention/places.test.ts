@@ -81,11 +81,11 @@ test('a peak stays finely divided, and quiet times do not become one span', () =
 });
 
 test('after a peak, quiet days keep their places, so that the first does not wait for the last', () => {
-  const segments = new Segments(
-    stateWith(1, 1).topics,
-    () => FEATURE_LEVELS.v14,
-    () => 72 * HOUR_MS,
-  );
+  const segments = new Segments({
+    topics: stateWith(1, 1).topics,
+    featureLevel: FEATURE_LEVELS.v14,
+    setting: () => 72 * HOUR_MS,
+  });
   const timesMs = [...times(maxTrimPlaces, () => NOW_MS), ...times(16, (at) => NOW_MS + (at + 1) * 9 * HOUR_MS)];
   for (const [at, timeMs] of timesMs.entries()) {
     segments.grow(at < maxTrimPlaces ? 1e9 : 1e3);
@@ -95,14 +95,10 @@ test('after a peak, quiet days keep their places, so that the first does not wai
 });
 
 test('an older feature level keeps every place, and after the upgrade they vanish gradually', () => {
-  let level: number = FEATURE_LEVELS.v9;
-  const segments = new Segments(
-    stateWith(1, 1).topics,
-    () => level,
-    () => 0,
-  );
+  const tables = { topics: stateWith(1, 1).topics, featureLevel: FEATURE_LEVELS.v9 as number, setting: () => 0 };
+  const segments = new Segments(tables);
   const counts = times(140, (at) => {
-    if (at === 100) level = FEATURE_LEVELS.v10;
+    if (at === 100) tables.featureLevel = FEATURE_LEVELS.v10;
     segments.note((at + 1) * SEGMENT_BYTES, NOW_MS);
     return segments.starts.length;
   });

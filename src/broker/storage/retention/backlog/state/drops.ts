@@ -1,10 +1,13 @@
 import { isResultsTopic } from '../../../../../protocol/names.ts';
 import { type DropCause, EXTENDED_RETENTION, UNREAD } from '../../../../../protocol/operations/backlogs.ts';
+import type { AtFeatureLevel } from '../../../../admin/settings/state/feature-level.ts';
 import { LevelOf } from '../../../../admin/settings/state/feature-level.ts';
 import type { QueueState, TopicState } from '../../../../admin/topics/state/topics.ts';
+import type { KeptResultTable } from '../../../../jobs/kept-results/state.ts';
 import { StateLimits } from '../../../../limits.ts';
 import type { CommandsIn } from '../../../../state/command.ts';
 import type { CommandHandler, CommandResult, StateTable } from '../../../../state/state-table.ts';
+import type { ExtendedRetentions } from '../../extended/state/retentions.ts';
 import type { DROP_COMMANDS } from '../../state/commands.ts';
 import type { Backlog } from './backlogs.ts';
 
@@ -63,6 +66,13 @@ export class Losses {
   }
 }
 
+/** The parts of the broker state that the table uses. */
+interface Tables extends AtFeatureLevel {
+  readonly retentions: ExtendedRetentions;
+  /** Lost results of jobs have an account of their own. */
+  readonly keptResults: KeptResultTable;
+}
+
 /**
  * Counts the messages that retention deleted before a consumer group had finished them, before their extended
  * retention ended, or before their topic had a reader.
@@ -76,21 +86,17 @@ export class Drops implements StateTable, CommandHandler<typeof DROP_COMMANDS> {
   readonly #records = new Set<DropRecord>();
   /** By group, then by topic. */
   readonly #byGroup = new Map<string, Map<string, DropRecord>>();
-  readonly #resultsLost: (count: number, logTimeMs: number) => void;
-  readonly #isUnread: (topic: TopicState) => boolean;
+  readonly #tables: Tables;
   #total = 0;
 
-  /**
-   * @param resultsLost results of jobs have an account of their own
-   * @param isUnread whether only the lack of a reader can have kept the topic's messages
-   */
-  constructor(resultsLost: (count: number, logTimeMs: number) => void, isUnread: (topic: TopicState) => boolean) {
-    this.#resultsLost = resultsLost;
-    this.#isUnread = isUnread;
+  constructor(tables: Tables) {
+    this.#tables = tables;
   }
 
   newLosses(): Losses {
-    return new Losses(this.#isUnread);
+    const { featureLevel, retentions } = this.#tables;
+    // Without an extended retention, only the lack of a reader can have kept the messages of a topic.
+    return new Losses((topic) => featureLevel >= LevelOf.unreadTopics && retentions.of(topic) === undefined);
   }
 
   /** Dropped messages since the broker group reached feature level 9, also those whose records are gone. */
@@ -108,7 +114,7 @@ export class Drops implements StateTable, CommandHandler<typeof DROP_COMMANDS> {
   }
 
   record(losses: Losses, cause: DropCause, logTimeMs: number): void {
-    this.#resultsLost(losses.results, logTimeMs);
+    this.#tables.keptResults.recordLoss(losses.results, 'space', logTimeMs);
     if (losses.messages === 0) return;
     this.#total += losses.messages;
     for (const { group, topic, messages } of losses.drops) {

@@ -4,6 +4,7 @@ import { LevelOf } from '../../../../admin/settings/state/feature-level.ts';
 import type { TopicState } from '../../../../admin/topics/state/topics.ts';
 import { StateLimits } from '../../../../limits.ts';
 import type { CommandsIn } from '../../../../state/command.ts';
+import type { StateContext } from '../../../../state/state-context.ts';
 import { type CommandHandler, type CommandResult, resultOf, type StateTable } from '../../../../state/state-table.ts';
 import type { POLICY_COMMANDS } from '../../state/commands.ts';
 
@@ -20,16 +21,16 @@ export const POLICY_SETTINGS = [null, 'keep', 'drop'] as const;
 export class BacklogPolicies implements StateTable, CommandHandler<typeof POLICY_COMMANDS> {
   readonly name = 'backlogPolicies';
   readonly level = LevelOf.keptBacklogs;
-  readonly #setting: () => number;
+  readonly #tables: StateContext;
   readonly #byTopic = new Map<string, BacklogPolicy>();
 
-  constructor(setting: () => number) {
-    this.#setting = setting;
+  constructor(tables: StateContext) {
+    this.#tables = tables;
   }
 
   /** Policy of topics without their own. null: the trims in the log drop, and a leader proposes no further one. */
   get general(): BacklogPolicy | null {
-    return this.#byTopic.get(ALL_TOPICS) ?? POLICY_SETTINGS[this.#setting()] ?? null;
+    return this.#byTopic.get(ALL_TOPICS) ?? POLICY_SETTINGS[this.#tables.setting('backlogPolicy')] ?? null;
   }
 
   get keepsAny(): boolean {

@@ -4,18 +4,19 @@ import type { QueueState, Topics } from '../../../../admin/topics/state/topics.t
 import type { GroupControls } from '../../../../jobs/controls/state/group-controls.ts';
 import type { PopTable } from '../../../../jobs/pop/state/pop-table.ts';
 import type { CommandsIn } from '../../../../state/command.ts';
+import type { StateContext } from '../../../../state/state-context.ts';
 import { type CommandHandler, type CommandResult, refused } from '../../../../state/state-table.ts';
 import type { Groups } from '../../../../streams/groups/state/groups.ts';
 import type { EXPIRY_COMMANDS } from '../../state/commands.ts';
 import type { Backlog, Backlogs } from './backlogs.ts';
 
-export interface StoppedBacklogsPorts {
+/** The parts of the broker state that the table uses. */
+interface Tables extends StateContext {
   readonly topics: Topics;
   readonly groups: Groups;
   readonly controls: GroupControls;
   readonly pop: PopTable;
   readonly backlogs: Backlogs;
-  groupChanged(group: string): void;
 }
 
 /**
@@ -23,15 +24,15 @@ export interface StoppedBacklogsPorts {
  * does (`../expiry.ts`).
  */
 export class StoppedBacklogs implements CommandHandler<typeof EXPIRY_COMMANDS> {
-  readonly #ports: StoppedBacklogsPorts;
+  readonly #tables: Tables;
 
-  constructor(ports: StoppedBacklogsPorts) {
-    this.#ports = ports;
+  constructor(tables: Tables) {
+    this.#tables = tables;
   }
 
   /** Dead letters are left out: they are kept for inspection, also if they have expired. */
   in(queue: QueueState, logTimeMs: number): Backlog[] {
-    const { backlogs, controls, groups } = this.#ports;
+    const { backlogs, controls, groups } = this.#tables;
     if (isDlqTopic(queue.topic.name)) return [];
     return backlogs
       .in(queue, { logTimeMs, upTo: 0 })
@@ -45,7 +46,7 @@ export class StoppedBacklogs implements CommandHandler<typeof EXPIRY_COMMANDS> {
     { group, topicId, queueId, from, to }: CommandsIn<typeof EXPIRY_COMMANDS>,
     { index, logTimeMs }: AppliedEntry,
   ): CommandResult {
-    const { backlogs, groups, pop, topics, groupChanged } = this.#ports;
+    const { backlogs, groups, pop, topics, listener } = this.#tables;
     const queue = topics.queue(topicId, queueId);
     const backlog = queue && this.in(queue, logTimeMs).find((each) => each.group === group);
     // The reset ends all popped messages, so none may lie behind `to`.
@@ -55,7 +56,7 @@ export class StoppedBacklogs implements CommandHandler<typeof EXPIRY_COMMANDS> {
     const error = groups.resetOffset(group, topicId, queueId, to, index);
     if (error !== null) return refused(error);
     pop.reset(group, topicId, queueId, to, backlog.from);
-    groupChanged(group);
+    listener?.onGroupChanged(group);
     return { error: 0, results: [messages] };
   }
 }

@@ -16,10 +16,10 @@ import {
   topicIdOf,
 } from '../../../../admin/topics/state/topics.ts';
 import { StateLimits } from '../../../../limits.ts';
-import type { DeliveryReference } from '../../../../sending/references/state/delivery.ts';
 import type { CommandsIn } from '../../../../state/command.ts';
 import type { CommandOf } from '../../../../state/commands.ts';
 import { CapturedTable } from '../../../../state/packed-writer.ts';
+import type { StateContext } from '../../../../state/state-context.ts';
 import {
   type CommandHandler,
   type CommandResult,
@@ -38,19 +38,13 @@ import type { ExtendedRetentions } from './retentions.ts';
 import { NO_RUNS, runLimitsOf } from './run-limits.ts';
 import { joined, RunReader, unitsOf } from './runs.ts';
 
-/** The parts of the state machine that the table uses. */
-export interface RetainedMessagesPorts {
+/** The parts of the broker state that the table uses. */
+interface Tables extends StateContext {
   readonly topics: Topics;
   readonly retentions: ExtendedRetentions;
   readonly backlogs: Backlogs;
   readonly drops: Drops;
   readonly segments: Pick<Segments, 'startPosition' | 'baseOf'>;
-  featureLevel(): number;
-  /**
-   * Indexes the reference, so that the message that it delivers can be found by its id.
-   * @param position of the reference
-   */
-  indexReference(reference: DeliveryReference, position: number, logTimeMs: number): void;
 }
 
 /** While copies are made, there may be this many times more units than after the trim. */
@@ -66,14 +60,14 @@ export class RetainedMessages implements LargeStateTable, CommandHandler<typeof 
   readonly name = 'kept';
   readonly level = LevelOf.extendedRetention;
   readonly runs = new RunReader();
-  readonly #ports: RetainedMessagesPorts;
+  readonly #tables: Tables;
   /** Queues with retained messages, by queueKey. */
   #queues = new Map<number, QueueState>();
   /** Number of units in all queues. */
   #size = 0;
 
-  constructor(ports: RetainedMessagesPorts) {
-    this.#ports = ports;
+  constructor(tables: Tables) {
+    this.#tables = tables;
   }
 
   get size(): number {
@@ -88,7 +82,7 @@ export class RetainedMessages implements LargeStateTable, CommandHandler<typeof 
 
   /** The extended retentions that operators have set, sorted by name, with their use. */
   uses(): (LongerRetention & { readonly keptBytes: number; readonly keptMessages: number })[] {
-    const { retentions } = this.#ports;
+    const { retentions } = this.#tables;
     const uses = new Map(
       retentions.all().map((retention) => [retention, { ...retention, keptBytes: 0, keptMessages: 0 }]),
     );
@@ -109,7 +103,7 @@ export class RetainedMessages implements LargeStateTable, CommandHandler<typeof 
 
   /** Topics with an extended retention, and unread ones; by id. */
   topics(): TopicState[] {
-    const { retentions, topics } = this.#ports;
+    const { retentions, topics } = this.#tables;
     return topics.all().filter((topic) => retentions.keeping(topic) !== undefined);
   }
 
@@ -129,9 +123,9 @@ export class RetainedMessages implements LargeStateTable, CommandHandler<typeof 
   }
 
   #purge(group: string): CommandResult {
-    const queue = this.#ports.topics.named(dlqTopicOf(group))?.queues[0];
+    const queue = this.#tables.topics.named(dlqTopicOf(group))?.queues[0];
     if (queue === undefined) return { error: 0, results: [0] };
-    const countsGaps = this.#ports.featureLevel() < LevelOf.lastingLetters;
+    const countsGaps = this.#tables.featureLevel < LevelOf.lastingLetters;
     const messages = countsGaps ? queue.nextOffset - queue.minOffset : queue.messageCount;
     this.topicDropped(queue.topic);
     queue.logBegins(queue.nextOffset);
@@ -144,16 +138,16 @@ export class RetainedMessages implements LargeStateTable, CommandHandler<typeof 
     placed: PlacedReferences,
   ): CommandResult {
     const { topicId, queueId, from, logTimesMs } = command;
-    const queue = this.#ports.topics.queue(topicId, queueId);
+    const queue = this.#tables.topics.queue(topicId, queueId);
     if (queue === undefined) return refused('QUEUE_NOT_FOUND');
     const batches = unitsOf(from, logTimesMs, placed, 'offsets' in command ? command.offsets : undefined);
     if (batches.length === 0 || logTimesMs.length !== batches.length || !areComplete(queue, from, batches))
       return refused('BAD_REQUEST');
-    const { backlogs, retentions, segments, featureLevel } = this.#ports;
+    const { backlogs, retentions, segments, featureLevel } = this.#tables;
     const limits =
       command.type === 'keep'
         ? NO_RUNS
-        : runLimitsOf(queue.topic, { featureLevel: featureLevel(), retentions, backlogs });
+        : runLimitsOf(queue.topic, { featureLevel: featureLevel, retentions, backlogs });
     const run = { position: entry.position, sizeBytes: ENTRY_HEADER_BYTES + entry.body.length };
     const units = joined(batches, run, limits, (position) => segments.baseOf(position));
     if (this.#size + units.length > COPYING_FACTOR * StateLimits.maxRetainedUnits) return refused('TOO_MANY');
@@ -171,7 +165,7 @@ export class RetainedMessages implements LargeStateTable, CommandHandler<typeof 
     if (continued === null && command.type !== 'keep' && !this.#giveUpCopies(queue, command, entry))
       return refused('FENCED');
     for (const [i, reference] of placed.references.entries())
-      this.#ports.indexReference(reference, placed.referencePosition(i), entry.logTimeMs);
+      this.#tables.ids.putReference(reference.position, placed.referencePosition(i), entry.logTimeMs);
     const retained = continued ?? new RetainedQueue(this.runs);
     this.#size -= queue.retained?.units.length ?? 0;
     retained.put(units);
@@ -191,7 +185,7 @@ export class RetainedMessages implements LargeStateTable, CommandHandler<typeof 
     { logTimeMs, position }: AppliedEntry,
   ): boolean {
     if (queue.minOffset === queue.logMinOffset) return true;
-    const { backlogs, drops } = this.#ports;
+    const { backlogs, drops } = this.#tables;
     const losses = drops.newLosses();
     for (const backlog of backlogs.in(queue, { logTimeMs, upTo: position }))
       losses.add(backlog, backlogs.countBefore(backlog, queue.logMinOffset));
@@ -205,7 +199,7 @@ export class RetainedMessages implements LargeStateTable, CommandHandler<typeof 
   /** For each queue with an extended retention, the first offset that is not known to be too old for it. */
   *youngOffsets(logTimeMs: number): Iterable<readonly [QueueState, number]> {
     for (const topic of this.topics()) {
-      const { retentionMs } = this.#ports.retentions.keeping(topic) as LongerRetention;
+      const { retentionMs } = this.#tables.retentions.keeping(topic) as LongerRetention;
       for (const queue of topic.queues)
         yield [queue, queue.retained?.unitAtTime(logTimeMs - retentionMs)?.baseOffset ?? queue.logMinOffset];
     }
@@ -213,8 +207,8 @@ export class RetainedMessages implements LargeStateTable, CommandHandler<typeof 
 
   /** The messages that a trim of the log would leave. It changes no state. */
   after(trim: LogTrim, budget: Budget): Task<RetainedTrim> {
-    const { retentions, featureLevel } = this.#ports;
-    return retainedAfter(trim, this.#queues, { retentions, featureLevel: featureLevel() }, budget);
+    const { retentions, featureLevel } = this.#tables;
+    return retainedAfter(trim, this.#queues, { retentions, featureLevel: featureLevel }, budget);
   }
 
   /** Applies a result of after(). */
@@ -254,7 +248,7 @@ export class RetainedMessages implements LargeStateTable, CommandHandler<typeof 
 
   unpack(packed: unknown): void {
     for (const [key, bytes, columns] of packed as [number, Uint8Array, number?][]) {
-      const queue = this.#ports.topics.queue(topicIdOf(key), queueIdOf(key));
+      const queue = this.#tables.topics.queue(topicIdOf(key), queueIdOf(key));
       assert(queue !== undefined, 'what is kept is of a topic that is there');
       queue.retained ??= new RetainedQueue(this.runs);
       this.#size += queue.retained.unpack(bytes, columns);

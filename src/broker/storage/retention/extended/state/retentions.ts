@@ -50,6 +50,11 @@ export function retentionFault({ name, retentionMs, maxBytes }: LongerRetention)
   return null;
 }
 
+/** The parts of the broker state that the table uses. */
+interface Tables {
+  readonly readers: { isUnread(topic: TopicState): boolean };
+}
+
 /**
  * Topics whose messages are retained for longer than the log, each with a quota of bytes. Operators set them, and they
  * are replicated, so that all replicas drop the same messages.
@@ -66,10 +71,10 @@ export class ExtendedRetentions implements StateTable, CommandHandler<typeof RET
   #shares: { readonly whole: LongerRetention; readonly parts: readonly LongerRetention[] } | null = null;
   /** Counts commands applied since this process started: it tells the leader whether its plan is still valid. */
   changes = 0;
-  readonly #isUnread: (topic: TopicState) => boolean;
+  readonly #tables: Tables;
 
-  constructor(isUnread: (topic: TopicState) => boolean) {
-    this.#isUnread = isUnread;
+  constructor(tables: Tables) {
+    this.#tables = tables;
   }
 
   get size(): number {
@@ -123,7 +128,7 @@ export class ExtendedRetentions implements StateTable, CommandHandler<typeof RET
 
   /** The same, or that of unread topics. */
   keeping(topic: TopicState): LongerRetention | undefined {
-    return this.of(topic) ?? (this.#isUnread(topic) ? UNREAD_TOPICS : undefined);
+    return this.of(topic) ?? (this.#tables.readers.isUnread(topic) ? UNREAD_TOPICS : undefined);
   }
 
   handle(command: CommandsIn<typeof RETENTION_COMMANDS>): CommandResult {

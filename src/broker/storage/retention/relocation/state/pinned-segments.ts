@@ -1,12 +1,6 @@
 import type { StateTable } from '../../../../state/state-table.ts';
 import type { SegmentBases } from '../../state/segments.ts';
 
-/** References into the log from something that is not finished, such as delayed messages and transactions. */
-export interface PendingReferences {
-  /** Whether any of them refers to the log before `position`, the base of a segment. */
-  referBefore(position: number): boolean;
-}
-
 /**
  * Segments into which deliveries in later segments point. The retention of a message that was delivered by reference
  * counts from its delivery, so its bytes stay as long as the segment with the reference. Each segment has one number:

@@ -7,6 +7,7 @@ import { StateLimits } from '../../../../limits.ts';
 import type { CommandsIn } from '../../../../state/command.ts';
 import type { CommandOf } from '../../../../state/commands.ts';
 import { CapturedTable } from '../../../../state/packed-writer.ts';
+import type { StateContext } from '../../../../state/state-context.ts';
 import {
   type CommandHandler,
   type CommandResult,
@@ -17,12 +18,9 @@ import type { RELOCATE_COMMANDS } from '../../state/commands.ts';
 import type { Segments } from '../../state/segments.ts';
 import { NO_SEGMENT } from './segment-references.ts';
 
-/** The parts of the state machine that the table uses. */
-export interface RelocatedBatchesPorts {
+/** The parts of the broker state that the table uses. */
+interface Tables extends StateContext {
   readonly segments: Segments;
-  featureLevel(): number;
-  /** Index of the entry that is being applied. */
-  appliedIndex(): number;
 }
 
 /** The batches that remain after a trim, and the bases of the removed segments in which their names lie. */
@@ -57,7 +55,7 @@ const FIELDS = 3;
 export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof RELOCATE_COMMANDS> {
   readonly name = 'carried';
   readonly level = LevelOf.relocation;
-  readonly #ports: RelocatedBatchesPorts;
+  readonly #tables: Tables;
   #places = new SortedRows(COLUMNS);
   /** Rows [place, name]. */
   #names = new SortedRows(2);
@@ -76,8 +74,8 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
   /** Called for each new reference while the leader gathers what has to be copied. Not part of the state. */
   onRefer: ((name: number, place: number, sizeBytes: number) => void) | null = null;
 
-  constructor(ports: RelocatedBatchesPorts) {
-    this.#ports = ports;
+  constructor(tables: Tables) {
+    this.#tables = tables;
   }
 
   get size(): number {
@@ -97,7 +95,7 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
   }
 
   get #sharesRows(): boolean {
-    return this.#ports.featureLevel() < LevelOf.movedTimers;
+    return this.#tables.featureLevel < LevelOf.movedTimers;
   }
 
   clear(): void {
@@ -149,7 +147,7 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
 
   /** Whether the batch was removed without a copy (`../../lost-start.ts`). Always false below feature level 11. */
   isLost(name: number): boolean {
-    return this.placeOf(name) < this.#ports.segments.startPosition && this.#ports.featureLevel() >= LevelOf.lostStart;
+    return this.placeOf(name) < this.#tables.segments.startPosition && this.#tables.featureLevel >= LevelOf.lostStart;
   }
 
   /** Whether the table has a batch from this removed segment. */
@@ -159,7 +157,7 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
 
   /** Base of the segment in which a name lies; also of a removed one, as long as the table has a batch from it. */
   baseOf(name: number): number {
-    if (name >= this.#ports.segments.startPosition) return this.#ports.segments.baseOf(name);
+    if (name >= this.#tables.segments.startPosition) return this.#tables.segments.baseOf(name);
     return this.isLost(name) ? NO_SEGMENT : (greatestUpTo(this.#goneBases, name) ?? 0);
   }
 
@@ -168,9 +166,9 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
    * complete any more.
    */
   refer(name: number, sizeBytes: number): void {
-    if (this.#ports.featureLevel() < LevelOf.relocation) return;
+    if (this.#tables.featureLevel < LevelOf.relocation) return;
     const place = this.placeOf(name);
-    this.#referred.set(this.#ports.segments.baseOf(place), this.#ports.appliedIndex());
+    this.#referred.set(this.#tables.segments.baseOf(place), this.#tables.appliedIndex);
     this.onRefer?.(name, place, sizeBytes);
   }
 
@@ -179,7 +177,7 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
    * all marks.
    */
   isMoved(position: number): boolean {
-    return position < this.#ports.segments.startPosition || this.#moved.has(position);
+    return position < this.#tables.segments.startPosition || this.#moved.has(position);
   }
 
   moved(position: number): void {
@@ -197,7 +195,7 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
   }
 
   #relocate({ batches }: CommandOf<'carry'>, entry: AppliedEntry): CommandResult {
-    const { startPosition } = this.#ports.segments;
+    const { startPosition } = this.#tables.segments;
     if (batches.length % FIELDS !== 0) return refused('BAD_REQUEST');
     if (batches.length / FIELDS > this.freeBatchRows) return refused('TOO_MANY');
     for (let at = 0; at < batches.length; at += FIELDS) {
@@ -231,10 +229,10 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
    * more.
    */
   trim(position: number): void {
-    if (this.#ports.featureLevel() < LevelOf.relocation) return;
+    if (this.#tables.featureLevel < LevelOf.relocation) return;
     for (const base of [...this.#referred.keys()]) if (base < position) this.#referred.delete(base);
     const prepared = this.#prepared;
-    const isPrepared = prepared?.position === position && prepared.index === this.#ports.appliedIndex();
+    const isPrepared = prepared?.position === position && prepared.index === this.#tables.appliedIndex;
     const { places, goneBases } = isPrepared ? prepared.trim : atOnce(this.#trimAt(position, NO_LIMIT));
     this.#prepared = null;
     this.#moved.deleteBelow(position);
@@ -255,7 +253,7 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
   *#trimAt(position: number, budget: Budget): Task<Trim> {
     const places = new SortedRows(COLUMNS);
     if (this.size === 0) return { places, goneBases: this.#goneBases };
-    const { segments } = this.#ports;
+    const { segments } = this.#tables;
     const bases = [...this.#goneBases, segments.startPosition, ...segments.bases.filter((base) => base < position)];
     const used = new Set<number>();
     for (const row of this.#places.between(-Infinity, Infinity)) {

@@ -1,11 +1,10 @@
 import type { SegmentBases } from '../../state/segments.ts';
-import type { PendingReferences } from './pinned-segments.ts';
 
 /** In place of the base of a lost batch. References to those are not counted. */
 export const NO_SEGMENT = -1;
 
 /** Counts references into the log by segment, so that no trim removes bytes that something pending still needs. */
-export class SegmentReferences implements PendingReferences {
+export class SegmentReferences {
   readonly #segments: SegmentBases;
   /** Base of a segment → number of references into it. */
   readonly #counts = new Map<number, number>();
@@ -36,6 +35,7 @@ export class SegmentReferences implements PendingReferences {
     for (const base of [...this.#counts.keys()]) if (isGone(base)) this.#counts.delete(base);
   }
 
+  /** Whether any reference points into the log before `position`, the base of a segment. */
   referBefore(position: number): boolean {
     for (const base of this.#counts.keys()) if (base < position) return true;
     return false;

@@ -1,5 +1,6 @@
 import type { Budget, Task } from '../../../../../base/task.ts';
 import { retryTopicOf } from '../../../../../protocol/names.ts';
+import type { AtFeatureLevel } from '../../../../admin/settings/state/feature-level.ts';
 import { LevelOf } from '../../../../admin/settings/state/feature-level.ts';
 import { type AssignableTopic, type Assigned, assignInSteps } from './assign.ts';
 import { type AssignableMember, type AssignmentPlan, STICKY } from './types.ts';
@@ -38,11 +39,11 @@ export type FindTopic = (name: string) => AssignableTopic | undefined;
  */
 export class Assignments {
   readonly #brokerName: string;
-  readonly #featureLevel: () => number;
+  readonly #tables: AtFeatureLevel;
   readonly #last = new Map<string, Assigned>();
 
-  constructor(brokerName: string, featureLevel: () => number) {
-    this.#featureLevel = featureLevel;
+  constructor(brokerName: string, tables: AtFeatureLevel) {
+    this.#tables = tables;
     this.#brokerName = brokerName;
   }
 
@@ -60,7 +61,8 @@ export class Assignments {
     // `sticky`. Members of older releases are left out, because they would take one retried message for its whole
     // batch.
     const retrying = members.filter(({ retries }) => retries);
-    const shared = this.#featureLevel() >= LevelOf.spreadRetries ? inAllBrokerGroups(retryTopic, topics) : retryTopic;
+    const shared =
+      this.#tables.featureLevel >= LevelOf.spreadRetries ? inAllBrokerGroups(retryTopic, topics) : retryTopic;
     return { parts: [subscribed, yield* assignInSteps(budget, [shared], retrying, STICKY)], memorable };
   }
 

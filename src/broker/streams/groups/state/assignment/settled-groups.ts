@@ -1,4 +1,5 @@
 import { retryTopicOf } from '../../../../../protocol/names.ts';
+import type { AtFeatureLevel } from '../../../../admin/settings/state/feature-level.ts';
 import { type AssignableTopic, sameMember, samePlan } from './assign.ts';
 import type { AssignableGroup, FindTopic, Subscriber } from './assignments.ts';
 import type { AssignmentPlan } from './types.ts';
@@ -16,12 +17,12 @@ interface UsedTopic {
  */
 export class SettledGroups {
   readonly #find: FindTopic;
-  readonly #featureLevel: () => number;
+  readonly #tables: AtFeatureLevel;
   /** For groups whose last rebalance was that of a join: their topics and the feature level at that time. */
   readonly #settled = new WeakMap<AssignableGroup, { readonly used: readonly UsedTopic[]; readonly level: number }>();
 
-  constructor(find: FindTopic, featureLevel: () => number) {
-    this.#featureLevel = featureLevel;
+  constructor(find: FindTopic, tables: AtFeatureLevel) {
+    this.#tables = tables;
     this.#find = find;
   }
 
@@ -32,7 +33,7 @@ export class SettledGroups {
       const topic = this.#find(name);
       return { name, topic, placement: topic?.placement };
     });
-    this.#settled.set(group, { used, level: this.#featureLevel() });
+    this.#settled.set(group, { used, level: this.#tables.featureLevel });
   }
 
   /** Call it for every rebalance. */
@@ -45,7 +46,7 @@ export class SettledGroups {
     const before = group.members.get(member.name);
     const settled = this.#settled.get(group);
     // Another level may assign differently, and a replica that has restarted would do so.
-    if (before === undefined || settled?.level !== this.#featureLevel()) return false;
+    if (before === undefined || settled?.level !== this.#tables.featureLevel) return false;
     if (!(sameMember(before, member) && before.retries === member.retries && samePlan(group.plan, plan))) return false;
     // The broker's own topics, such as those for dead letters, come and go without a rebalance.
     return settled.used.every(
