@@ -43,7 +43,10 @@ export interface ReadRange extends BatchFilter {
   readonly beginsExactly?: boolean;
   /** One reference may stand for a series of messages (reference-series.ts). */
   readonly series?: boolean;
-  /** The reader is going to want the topic's other queues, too (shared-reads.ts). */
+  /**
+   * The reader or its group is going to want the topic's other queues (shared-reads.ts), and the rest of a batch
+   * (batch-cache.ts).
+   */
   readonly sharesReads?: boolean;
   /** Free bytes to leave before this many batches, for the header of the answer. Missing: enough for that of a pull. */
   readonly headroomBytes?: (batches: number) => number;

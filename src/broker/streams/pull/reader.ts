@@ -7,6 +7,7 @@ import { pullHeadroomBytes } from '../../../protocol/frame.ts';
 import { MAX_POP_MESSAGES } from '../../../protocol/operations/pops.ts';
 import { referencesBytes } from '../../../protocol/pull-references.ts';
 import type { PulledBatch, PulledReference } from '../../../protocol/pulled-batch.ts';
+import { batchCount } from '../../../protocol/record-batch.ts';
 import { tagBloomMatches } from '../../../protocol/tag-hash.ts';
 import { EntryType } from '../../../replica/types.ts';
 import type { QueueState } from '../../admin/topics/state/topics.ts';
@@ -20,6 +21,7 @@ import {
   WHOLE_BATCH,
 } from '../../sending/references/state/delivery.ts';
 import { placesSeries, seriesLength } from '../../sending/references/state/reference-series.ts';
+import { BatchCache } from './batch-cache.ts';
 import { BatchIndexes, READ_COST_BYTES } from './batch-indexes.ts';
 import { isIntactBatchEntry, isIntactEntry } from './intact-entries.ts';
 import { type Chosen, type Found, type Gathering, PullResult, type ReadRange, type ReadResult } from './pull-result.ts';
@@ -74,12 +76,14 @@ export class Reader {
   readonly #units: UnitBatch[] = [];
   readonly #coldSlots: FairSlots;
   readonly #shared: SharedReads = new SharedReads(this);
-  /** Responses from the hot tail and from segment files so far. */
+  readonly #batches: BatchCache;
+  /** Responses from memory and from segment files so far. */
   hotAnswers = 0;
   coldAnswers = 0;
 
   constructor(context: BrokerContext) {
     this.#context = context;
+    this.#batches = new BatchCache(context.clock);
     const { maxColdReads, maxQueuedColdReads } = context.limits;
     this.#coldSlots = new FairSlots(maxColdReads, maxQueuedColdReads, (waiting, own) => {
       const cause = `${waiting} pulls are waiting for the disk, ${own} of them from this client, and ${maxQueuedColdReads} may wait`;
@@ -98,7 +102,7 @@ export class Reader {
     if (offset > range.offset) {
       const end = Math.min(queue.nextOffset, range.endOffset ?? queue.nextOffset);
       if (offset < end) return this.read(queue, { ...range, offset });
-      return this.#result(new PullResult({ ...range, offset: end }), -1);
+      return this.#result(range, new PullResult({ ...range, offset: end }), -1);
     }
 
     const units = this.#units.pop() ?? new Units(MAX_POP_MESSAGES);
@@ -181,7 +185,7 @@ export class Reader {
 
       const position = reference === null ? unitPosition : this.#placeOf(reference.position);
       const entryBytes = reference?.sizeBytes ?? sizeBytes;
-      const view = replica.readHot(position, entryBytes);
+      const view = replica.readHot(position, entryBytes) ?? this.#cached(queue, range, position);
       // Batches from memory and from files are not mixed: a batch in memory may not be in the files yet, because the
       // quorum may be ahead of this replica's disk.
       if (view === null ? answer.found.length > 0 : cold.length > 0) break;
@@ -218,7 +222,20 @@ export class Reader {
 
     if (cold.length > 0) return this.#readCold(queue, range, cold, answer);
     if (answer.found.length > 0) this.hotAnswers++;
-    return this.#result(answer, -1);
+    return this.#result(range, answer, -1);
+  }
+
+  /** Deleted messages are not served from the cache: their read reports the error. */
+  #cached(queue: QueueState, range: ReadRange, position: number): Uint8Array | null {
+    return range.sharesReads === true && range.offset >= queue.minOffset ? this.#batches.find(position) : null;
+  }
+
+  /** Keeps a large batch from the files until a read reaches its end. SharedReads keeps the small ones. */
+  #cacheRest({ choice, slice, entry }: Found, isFromFiles: boolean): void {
+    if (isWorthSharing(choice)) return;
+
+    if (slice.end >= batchCount(entry, ENTRY_HEADER_BYTES)) this.#batches.drop(choice.position);
+    else if (isFromFiles) this.#batches.offer(choice.position, entry);
   }
 
   /**
@@ -278,7 +295,7 @@ export class Reader {
       if (reserved !== null && isAll && !answer.isFull) {
         answer.passOver(Math.max(answer.nextOffset, reserved.nextOffset), reserved.filteredBytes);
       }
-      return this.#result(answer, (chosen[0] as Chosen).position);
+      return this.#result(range, answer, (chosen[0] as Chosen).position);
     };
     return { add: (_, entry) => entries.push(entry), result };
   }
@@ -321,8 +338,8 @@ export class Reader {
           continue;
         }
 
-        let entry = entries.get(place);
-        if (entry === undefined) {
+        let entry = entries.get(place) ?? this.#cached(queue, range, place);
+        if (entry === null) {
           // A message that is read alone loses its index, by which a cancellation names it.
           const isAlone =
             range.hidden === undefined &&
@@ -361,7 +378,7 @@ export class Reader {
       }
 
       throwIfTrimmed(queue, first);
-      return this.#result(answer, first?.position ?? -1);
+      return this.#result(range, answer, first?.position ?? -1);
     });
   }
 
@@ -375,13 +392,16 @@ export class Reader {
     });
   }
 
-  #result(answer: PullResult, coldFrom: number): ReadResult {
+  #result(range: ReadRange, answer: PullResult, coldFrom: number): ReadResult {
     const { found, nextOffset, wantedEnd, filteredBytes, messages, sizeBytes, refusal } = answer;
     const passed = { nextOffset, wantedEnd, filteredBytes, refusal };
     if (found.length === 0) return { ...passed, batches: [], messages: 0, raw: null, headroomBytes: 0, coldFrom };
 
     const batches: PulledBatch[] = [];
-    for (const one of found) this.#describe(one, batches);
+    for (const one of found) {
+      this.#describe(one, batches);
+      if (range.sharesReads === true) this.#cacheRest(one, coldFrom >= 0);
+    }
 
     const headroomBytes =
       answer.headroomBytes(batches.length) ?? pullHeadroomBytes(batches.length) + referencesBytes(batches);
