@@ -197,6 +197,11 @@ export class PopGate {
     return share.hasRate ? { group, topic, messages, intervalMs: share.intervalMs } : null;
   }
 
+  /** Whether attempts hold a part of the group's limit. They may use less of it than they have reserved. */
+  hasPermits(group: string, topic: TopicState): boolean {
+    return this.#reserved.has(keyOf(topic.id, group));
+  }
+
   #addReserved(key: string, messages: number): void {
     const reserved = (this.#reserved.get(key) ?? 0) + messages;
     if (reserved > 0) this.#reserved.set(key, reserved);

@@ -62,6 +62,7 @@ import { placeOf } from './state/pop-queue.ts';
 import { Arrivals } from './waiting/arrivals.ts';
 import { isLongSearch, LongSearches } from './waiting/long-searches.ts';
 import { OpenPop, OpenPops } from './waiting/open-pop.ts';
+import { CANNOT_TELL, MAX_OVERDUE_MS, noteQueueEnds, OverduePops } from './waiting/overdue-pops.ts';
 import { ParkedPops } from './waiting/parked-pops.ts';
 
 /** A shorter invisible time would usually deliver a message to a second consumer while the first still handles it. */
@@ -108,7 +109,7 @@ const OBSTACLES: ReadonlySet<ErrorCode> = new Set(['REPAIRING', 'NOT_READY', 'TO
  *     all (`serving/deliveries.ts`). Some attempts only clear the way: they commit a new group's start, make dead
  *     letters, pass removed jobs, or read ordering keys. `by-key/keyed-pops.ts` explains order by key and fairness.
  *  4. Act. Each of these steps can end with an `Outcome`, and `#act()` carries it out. A pop that may not be parked any
- *     more gets an empty answer.
+ *     more gets an empty answer, unless other attempts may hide messages from it (`waiting/overdue-pops.ts`).
  *
  * A client that has lost its connection repeats its pop with the same request key. If the first pop is still open, the
  * second is its *heir*. A *suspect* is a message that may have killed its consumers (`serving/redelivery.ts`); a
@@ -151,6 +152,7 @@ const OBSTACLES: ReadonlySet<ErrorCode> = new Set(['REPAIRING', 'NOT_READY', 'TO
  *    out what it held.
  *  - No pop stays parked while it could get a message. Each event that frees one wakes it, and its search tells when
  *    time alone will.
+ *  - No program gets an empty answer while a message waits that its pop may take.
  *  - Of the pops with one request key, one is served at a time, and the latest gets the answer.
  *  - A group pops a topic with one filter at a time (`consumers/filter-claims.ts`), and in one order
  *    (`consumers/worker-orders.ts`).
@@ -171,6 +173,7 @@ export class PopService implements Lifecycle {
   /** Topics with sends in the open write group, and with parked pops. */
   readonly #growing = new Set<TopicState>();
   readonly #parked: ParkedPops;
+  readonly #overdue: OverduePops;
   readonly #gatewayConsumers: GatewayConsumers;
   readonly #pushCaches: PushCaches;
   readonly #sqlFilters: SqlFilters;
@@ -224,6 +227,7 @@ export class PopService implements Lifecycle {
       orders: this.orders,
       dueAtMs: (topic, request) => this.#sources.dueAtMs(topic, request, context.replica.logTimeMs()),
     });
+    this.#overdue = new OverduePops(reservations, this.#sources, this.gate);
     this.busiestKeys = new BusiestKeys(context, reader);
 
     const deadLetters = new PopDeadLetters(context, commands, reader);
@@ -396,12 +400,21 @@ export class PopService implements Lifecycle {
     if (heldUntilMs === null && pop.isSated()) heldUntilMs = Number.POSITIVE_INFINITY;
     if (pop.request.perKey !== undefined) this.#lookAhead.popped(topic, pop.request);
 
-    const source = heldUntilMs ?? this.#sources.find(topic, pop.request, logTimeMs, pop.isWithoutSuspects);
+    const { request, isWithoutSuspects, queueEnds } = pop;
+    const source = heldUntilMs ?? this.#sources.find(topic, request, logTimeMs, isWithoutSuspects, queueEnds);
     if (typeof source === 'number') {
-      this.#act(pop, pop.obstacle ?? { kind: 'park', topic, forMs: source - logTimeMs });
-      return;
-    }
-    this.#attempt(pop, source);
+      this.#act(pop, pop.obstacle ?? { kind: 'park', topic, forMs: source - logTimeMs, isHeld: heldUntilMs !== null });
+    } else if (source.step === 'prepare') this.#prepare(pop, topic, source);
+    else this.#attempt(pop, source);
+  }
+
+  /** Reading the keys of a flood can take longer than the pop's client waits. */
+  #prepare(pop: OpenPop, topic: TopicState, source: PopSource): void {
+    const overdueMs = this.#context.clock.monotonicMs() - pop.endMs;
+    if (overdueMs >= 0) noteQueueEnds(pop, topic);
+
+    if (overdueMs < MAX_OVERDUE_MS) this.#attempt(pop, source);
+    else this.#act(pop, { kind: 'park', topic, forMs: 0, isHeld: false });
   }
 
   #isSated(consumer: KnownConsumer, group: string, { id, name }: TopicState): boolean {
@@ -419,7 +432,7 @@ export class PopService implements Lifecycle {
     };
 
     const reservation = reserve(source.queue);
-    const permit = this.gate.reserve(pop.request, reservation);
+    const permit = source.step === 'prepare' ? null : this.gate.reserve(pop.request, reservation);
     const done = this.#beginAttempt(pop, reservations);
     this.#attempts.run({ pop, consumer, source, reservation, reserve, permit, done });
   }
@@ -515,15 +528,22 @@ export class PopService implements Lifecycle {
     sendMessages(this.#context, recipient, answer, given, this.orders.imposedOn(recipient.asked));
   }
 
-  #park(pop: OpenPop, { topic, forMs }: Park): void {
+  #park(pop: OpenPop, outcome: Park): void {
+    const { topic, forMs } = outcome;
     const rechecks = pop.isWithoutSuspects || (isKeyed(pop.request) && this.#context.state.pop.room.isScarce);
     const parkMs = rechecks ? Math.min(forMs, RECHECK_MS) : forMs;
     // If the pop has an heir, the heir waits in its place.
     const mayWait = !this.#isDraining && pop.heir === null;
     pop.failures = 0;
 
-    const isParked = mayWait && this.#parked.park(pop, topic, parkMs);
-    if (!isParked) this.#answerEmpty(pop);
+    if (mayWait && this.#parked.park(pop, topic, parkMs)) return;
+    if (!this.#overdue.mayMiss(pop, outcome)) {
+      this.#answerEmpty(pop);
+      return;
+    }
+
+    const isParked = mayWait && this.#parked.parkOverdue(pop, topic, parkMs);
+    if (!isParked) this.#refuse(pop, CANNOT_TELL);
   }
 
   #refuse(pop: OpenPop, { code, detail }: Refusal): void {
@@ -742,7 +762,7 @@ export class PopService implements Lifecycle {
     this.#filterClaims.sweep();
   }
 
-  /** From here on, pops are answered at once, even without messages. */
+  /** From here on, pops are answered or refused at once. */
   drain(): void {
     this.#isDraining = true;
     this.#parked.wakeAll();

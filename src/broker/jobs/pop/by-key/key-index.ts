@@ -233,6 +233,11 @@ export class KeyIndex implements QueueWatcher {
     return !this.knowsStarted || this.#queue.waiting.firstFrom(this.#readTo) < this.#queue.cursor;
   }
 
+  /** The keys of all messages before this offset are read. */
+  get firstUnread(): number {
+    return this.knowsStarted ? Math.min(this.#queue.waiting.firstFrom(this.#readTo), this.#queue.cursor) : 0;
+  }
+
   /** For order by key: whether an urgent job cannot start, because an unread message before it may have its key. */
   get hasUnreadBeforeUrgent(): boolean {
     return this.#hasUnreadBefore(this.#lastUrgent);

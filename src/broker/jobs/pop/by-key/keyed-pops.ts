@@ -83,6 +83,12 @@ export function needsPreparing(
   return index?.hasUnread === true || (cursor < end && room.messagesFor(popped) > 0);
 }
 
+/** KeyedPops.prepare() cannot make a message before this offset ready. @param cursor where a look would begin */
+export function firstToPrepare(queue: QueueState, popped: PopQueue | undefined, cursor: number): number {
+  if (popped?.isPopping() !== true) return cursor;
+  return hasTrimmed(queue, popped) ? 0 : (KeyIndex.of(popped)?.firstUnread ?? 0);
+}
+
 /**
  * Whether a queue has more messages or keys than the leader has room for. The few places that deliveries free do not
  * change that.

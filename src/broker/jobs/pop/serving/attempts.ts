@@ -10,7 +10,7 @@ import { hasKeyRate } from '../../controls/state/own-limits.ts';
 import type { Choice, KeyChoice } from '../by-key/choice.ts';
 import type { Bid } from '../by-key/fair-choice.ts';
 import { KeyIndex } from '../by-key/key-index.ts';
-import type { KeyedPops } from '../by-key/keyed-pops.ts';
+import { firstToPrepare, type KeyedPops } from '../by-key/keyed-pops.ts';
 import { endForPop, isKeyed } from '../by-key/pop-order.ts';
 import type { ConsumerRegistry, KnownConsumer } from '../consumers/consumer-registry.ts';
 import { forgetPops } from '../settling/abandoned-pops.ts';
@@ -26,9 +26,6 @@ import { isSuspect, nextStep, oneMore, type Redelivery, spreadMs } from './redel
 import { type Reservation, WHOLE_QUEUE } from './reservations.ts';
 import { type Runnable, runnableIn } from './runnable.ts';
 import type { PopSearch, PopSource, RetrySource } from './search.ts';
-
-/** Preparations after which a pop whose wait is over ends without messages. They can read half a million keys. */
-const MAX_LATE_PREPARATIONS = 128;
 
 interface Parts {
   readonly context: BrokerContext;
@@ -71,7 +68,10 @@ export class PopAttempts {
 
   /** Call it in the step of the search. */
   run(attempt: Attempt): void {
-    const { source } = attempt;
+    const { source, reservation } = attempt;
+    // A step that does not tell its messages is awaited by all overdue pops.
+    reservation.firstOffset = 0;
+
     if (source.step === 'redeliver') this.#redeliver(attempt, source.checkpoint);
     else if (source.step === 'retry') this.#deliverChosen(attempt, this.#chooseRetries(attempt, source));
     else if (source.step === 'wake') this.#wake(attempt, source.choices);
@@ -93,6 +93,7 @@ export class PopAttempts {
     const { pop, source, reservation, permit, done } = attempt;
     const { group, queue, from } = source;
     const { maxMessages } = pop.request;
+    reservation.firstOffset = from;
     // Only the read tells where the next take can begin.
     reservation.holdUpTo(WHOLE_QUEUE);
     const endOffset = Math.min(from + MAX_POP_MESSAGES, endForPop(context.state.seals, queue, pop.request));
@@ -233,6 +234,7 @@ export class PopAttempts {
 
   /** Takes messages whose sends are not committed yet. */
   #takeAhead({ pop, reservation, reserve, done }: Attempt, takes: readonly Take[]): void {
+    reservation.firstOffset = Number.POSITIVE_INFINITY;
     for (const { queue, from, count } of takes)
       (queue === reservation.queue ? reservation : reserve(queue)).holdUpTo(from + count);
     const { deliveries, keyed } = this.#parts;
@@ -368,8 +370,9 @@ export class PopAttempts {
 
   /** Reads chosen messages, and releases those that the read has not reached. @param choice not empty */
   #readChosen(attempt: Attempt, choice: Choice, then: (read: ReadResult, runnable: Runnable | null) => void): void {
-    const { pop, done } = attempt;
+    const { pop, reservation, done } = attempt;
     const { queue, offsets, best } = choice;
+    reservation.firstOffset = offsets[0] as number;
     this.#parts.reads.read(pop, queue, rangeOf(offsets), done, (read) => {
       if (!choice.isValid()) done(TAKEN);
       else if (read.nextOffset <= best) {
@@ -387,15 +390,15 @@ export class PopAttempts {
 
   /** Looks for messages whose keys are free. */
   #prepare({ pop, source, reservation, done }: Attempt): void {
-    const { context, search } = this.#parts;
+    const { search } = this.#parts;
+    reservation.firstOffset = firstToPrepare(source.queue, this.#popped(source), source.from);
     reservation.holdUpTo(WHOLE_QUEUE);
     this.#parts.keyed.prepare(source, pop.request).then(() => {
       const hasReady = KeyIndex.of(this.#popped(source))?.hasReady === true;
       if (hasReady) search.stayAt(source);
       // Due retries get a chance after a preparation that has found nothing.
       else search.count(source, 1);
-      const goesOn = hasReady || ++pop.preparations < MAX_LATE_PREPARATIONS || context.clock.monotonicMs() < pop.endMs;
-      done(goesOn ? RETRY : { kind: 'park', topic: source.queue.topic, forMs: 0 });
+      done(RETRY);
     }, failing(done));
   }
 

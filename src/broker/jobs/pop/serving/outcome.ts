@@ -33,12 +33,14 @@ interface Retry {
   readonly kind: 'retry';
 }
 
-/** There is nothing for the pop now. If it cannot wait, it gets an empty answer. */
+/** There is nothing for the pop now. If it cannot wait, it gets an empty answer (../waiting/overdue-pops.ts). */
 export interface Park {
   readonly kind: 'park';
   readonly topic: TopicState;
   /** Time after which there may be messages without any further event; Infinity: never. */
   readonly forMs: number;
+  /** The queues were not searched, because the pop may not get any message now. */
+  readonly isHeld: boolean;
 }
 
 export interface Refusal {

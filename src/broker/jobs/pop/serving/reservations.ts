@@ -1,5 +1,5 @@
 import { assert } from '../../../../base/assert.ts';
-import { type QueueState, queueKey } from '../../../admin/topics/state/topics.ts';
+import { type QueueState, queueKey, type TopicState } from '../../../admin/topics/state/topics.ts';
 import type { Checkpoint } from '../state/checkpoints.ts';
 import { NO_IDS, type Skipped } from '../state/pop-queue.ts';
 
@@ -8,7 +8,7 @@ export const WHOLE_QUEUE = Number.POSITIVE_INFINITY;
 
 /** What the open reservations of one group hold. */
 interface Holdings {
-  open: number;
+  readonly open: Set<Reservation>;
   /** By queueKey(): the last reservation of new messages. The next take begins at its cursor. */
   readonly queues: Map<number, Reservation>;
   /**
@@ -22,6 +22,8 @@ interface Holdings {
 export class Reservation {
   readonly group: string;
   readonly queue: QueueState;
+  /** Its end cannot free a message before this offset. Infinity: it holds only messages that it is going to deliver. */
+  firstOffset = Number.POSITIVE_INFINITY;
   readonly #holdings: Holdings;
   readonly #releases: (() => void)[] = [];
   readonly #checkpoints = new Set<number>();
@@ -90,17 +92,31 @@ export class Reservations {
 
   /** @returns a reservation that holds nothing yet. The caller must release it */
   open(group: string, queue: QueueState): Reservation {
-    const holdings = this.#byGroup.get(group) ?? { open: 0, queues: new Map(), checkpoints: new Map() };
-    if (holdings.open++ === 0) this.#byGroup.set(group, holdings);
+    const holdings = this.#byGroup.get(group) ?? { open: new Set(), queues: new Map(), checkpoints: new Map() };
+    if (holdings.open.size === 0) this.#byGroup.set(group, holdings);
     const reservation = new Reservation(group, queue, holdings);
+    holdings.open.add(reservation);
     reservation.onRelease(() => {
-      if (--holdings.open === 0 && this.#byGroup.get(group) === holdings) this.#byGroup.delete(group);
+      holdings.open.delete(reservation);
+      if (holdings.open.size === 0 && this.#byGroup.get(group) === holdings) this.#byGroup.delete(group);
     });
     return reservation;
   }
 
   hasAny(group: string): boolean {
     return this.#byGroup.has(group);
+  }
+
+  /**
+   * Whether the end of an open reservation may free a message that lies before these ends of the topic's queues.
+   * @param queueId −1: in any queue
+   */
+  concernOlder(group: string, topic: TopicState, queueId: number, queueEnds: readonly number[]): boolean {
+    for (const { queue, firstOffset } of this.#byGroup.get(group)?.open ?? []) {
+      const isRequested = queue.topic === topic && (queueId < 0 || queueId === queue.queueId);
+      if (isRequested && firstOffset < (queueEnds[queue.queueId] ?? 0)) return true;
+    }
+    return false;
   }
 
   /** Where the next take begins; undefined: no new messages of the queue are reserved. */

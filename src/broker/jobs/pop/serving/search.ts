@@ -4,7 +4,7 @@ import { queueKey } from '../../../admin/topics/state/topics.ts';
 import type { BrokerStateMachine } from '../../../state/state-machine.ts';
 import { type Bid, byBid } from '../by-key/fair-choice.ts';
 import { KeyIndex } from '../by-key/key-index.ts';
-import { countHeldByKeys, hasTrimmed, type KeyedStep, needsPreparing } from '../by-key/keyed-pops.ts';
+import { countHeldByKeys, firstToPrepare, hasTrimmed, type KeyedStep, needsPreparing } from '../by-key/keyed-pops.ts';
 import { barriersFor, endForPop, isKeyed, isLimitedByKey, type ServedRequest } from '../by-key/pop-order.ts';
 import { type Checkpoint, URGENT_MS } from '../state/checkpoints.ts';
 import type { PopQueue, Skipped } from '../state/pop-queue.ts';
@@ -48,6 +48,8 @@ interface Search {
   queues: readonly QueueState[];
   readonly logTimeMs: number;
   readonly withoutSuspects: boolean;
+  /** For an overdue pop (../waiting/overdue-pops.ts): the keys from these offsets on need not be read. */
+  queueEnds: readonly number[] | null;
   /** Ends of rests by queue id, and the present, in monotonic ms. */
   readonly resting: ReadonlyMap<number, number> | undefined;
   readonly nowMs: number;
@@ -90,13 +92,21 @@ export class PopSearch {
    * they do so only within the highest priority that has any. In a fair group, the tickets of the keys decide instead.
    * Urgent jobs go before all of them.
    * @param withoutSuspects the consumer has a suspect already (redelivery.ts)
+   * @param queueEnds as in Search
    * @returns without a source, the log time at which messages become visible again in the requested queues, except
    * those that are being delivered again already, or at which a rest is over; Infinity: none are invisible, and no
    * queue rests
    */
-  find(topic: TopicState, request: ServedRequest, logTimeMs: number, withoutSuspects = false): PopSource | number {
+  find(
+    topic: TopicState,
+    request: ServedRequest,
+    logTimeMs: number,
+    withoutSuspects = false,
+    queueEnds: Search['queueEnds'] = null,
+  ): PopSource | number {
     const { group } = request;
     const search = this.#begin(topic, request, logTimeMs, withoutSuspects);
+    search.queueEnds = queueEnds;
     const rotation = this.#rotations.get(group)?.get(topic) ?? newRotation();
 
     let found: PopSource | null;
@@ -243,7 +253,17 @@ export class PopSearch {
     const nowMs = resting === undefined ? 0 : this.#clock.monotonicMs();
 
     const never = Number.POSITIVE_INFINITY;
-    return { request, queues, logTimeMs, withoutSuspects, resting, nowMs, visibleMs: never, restEndMs: never };
+    return {
+      request,
+      queues,
+      logTimeMs,
+      withoutSuspects,
+      queueEnds: null,
+      resting,
+      nowMs,
+      visibleMs: never,
+      restEndMs: never,
+    };
   }
 
   #newIn(search: Search, queue: QueueState): PopSource | null {
@@ -262,9 +282,7 @@ export class PopSearch {
   /** Whether a queue has messages that must be delivered before those of a lower priority. */
   #holdsUpLower(search: Search, queue: QueueState): boolean {
     return (
-      this.#newIn(search, queue) !== null ||
-      this.#findDue(search, 0) !== null ||
-      this.#isAboutToFree(search.request.group, queue)
+      this.#newIn(search, queue) !== null || this.#findDue(search, 0) !== null || this.#isAboutToFree(search, queue)
     );
   }
 
@@ -292,7 +310,7 @@ export class PopSearch {
     for (const queue of search.queues.toReversed()) {
       search.queues = [queue];
       const found = this.#findInRotation(search, rotation);
-      if (found !== null || this.#isAboutToFree(search.request.group, queue)) return found;
+      if (found !== null || this.#isAboutToFree(search, queue)) return found;
     }
     return null;
   }
@@ -301,7 +319,10 @@ export class PopSearch {
    * Whether another pop holds up messages of the queue that it may not take. Its end wakes the parked pops. If they
    * went on to a lower priority, a backlog that is read from files would get only the share of one consumer.
    */
-  #isAboutToFree(group: string, queue: QueueState): boolean {
+  #isAboutToFree({ request: { group }, queueEnds }: Search, queue: QueueState): boolean {
+    if (queueEnds !== null && !this.#reservations.concernOlder(group, queue.topic, queue.queueId, queueEnds)) {
+      return false;
+    }
     if (this.#reservations.cursor(group, queue) === WHOLE_QUEUE) return true;
 
     const checkpoints = this.#state.pop.queue(group, queue.topic.id, queue.queueId)?.checkpoints;
@@ -470,6 +491,13 @@ export class PopSearch {
     this.#resting.getOrInsertComputed(key, () => new Map()).set(queue.queueId, now + REST_MS);
   }
 
+  /** Whether one of the requested queues rests. */
+  skipsAny(topic: TopicState, request: ServedRequest): boolean {
+    if (this.#resting.size === 0) return false;
+    const search = this.#begin(topic, request, 0, false);
+    return search.queues.some((queue) => isResting(search, queue));
+  }
+
   /** Includes queues whose rest is over, until they are removed. */
   get restingCount(): number {
     return [...this.#resting.values()].reduce((count, { size }) => count + size, 0);
@@ -503,7 +531,7 @@ export class PopSearch {
    * @param isBusy the queue is reserved
    */
   #waiting(queue: QueueState, popped: PopQueue | undefined, search: Search, isBusy: boolean): PopSource | null {
-    const { request } = search;
+    const { request, queueEnds } = search;
     const { group, ordered, perKey } = request;
     const { pop } = this.#state;
     const initial = request.from === 'first' ? queue.minOffset : queue.nextOffset;
@@ -519,7 +547,8 @@ export class PopSearch {
         step = 'pick';
       } else if (!isBusy) {
         const end = endForPop(this.#state.seals, queue, request);
-        if (needsPreparing(queue, popped, from, pop.room, end)) step = 'prepare';
+        const isOwed = queueEnds === null || firstToPrepare(queue, popped, from) < (queueEnds[queue.queueId] ?? 0);
+        if (isOwed && needsPreparing(queue, popped, from, pop.room, end)) step = 'prepare';
       }
     } else if (popped !== undefined && !isBusy) {
       const isBlocked = ordered && popped.first() !== null && popped.waitingBeforeUrgent === 0;

@@ -63,8 +63,8 @@ export class OpenPop implements GatedPop {
   failures = 0;
   /** Why its last attempt could not use its queue. That is the answer if no other queue has messages. */
   obstacle: Refusal | null = null;
-  /** Times that it has prepared a queue by reading keys without finding a message. */
-  preparations = 0;
+  /** Where the topic's queues ended when its wait was over; null until that matters (overdue-pops.ts). */
+  queueEnds: readonly number[] | null = null;
 
   constructor(
     session: Session,

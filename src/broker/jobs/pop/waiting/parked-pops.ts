@@ -5,6 +5,7 @@ import type { BrokerContext } from '../../../context.ts';
 import type { Deadline } from '../../../requests/deadlines.ts';
 import { isKeyed } from '../by-key/pop-order.ts';
 import type { OpenPop } from './open-pop.ts';
+import { MAX_OVERDUE_MS } from './overdue-pops.ts';
 
 /** The parked pops of one group on one topic, oldest first. */
 interface ParkingLot {
@@ -12,6 +13,13 @@ interface ParkingLot {
   readonly group: string;
   /** Each with the end of its wait. */
   readonly pops: Map<OpenPop, Alarm>;
+  /** Number of those whose wait is over (overdue-pops.ts). */
+  overdue: number;
+}
+
+/** The order in which pops are served. Overdue ones come first, however often they were woken in vain. */
+function inLine({ pops, overdue }: ParkingLot): Iterable<OpenPop> {
+  return overdue === 0 ? pops.keys() : [...pops.keys()].sort((a, b) => a.endMs - b.endMs);
 }
 
 /** @param hasBudget the caller spreads its attempts over turns, and needs to see whether the pop is parked again */
@@ -33,6 +41,8 @@ class Alarm implements Deadline {
   readonly #due: () => void;
   dueMs = 0;
   slot = -1;
+  /** For the alarm of a pop: it was parked after the end of its wait. */
+  isOverdue = false;
 
   constructor(due: () => void) {
     this.#due = due;
@@ -82,8 +92,17 @@ export class ParkedPops {
    * @returns false if too many pops are parked, or its time is over
    */
   park(pop: OpenPop, topic: TopicState, visibleInMs: number): boolean {
+    return this.#park(pop, topic, visibleInMs, pop.endMs);
+  }
+
+  /** The same for a pop that must not get an empty answer yet, although its wait is over. */
+  parkOverdue(pop: OpenPop, topic: TopicState, visibleInMs: number): boolean {
+    return this.#park(pop, topic, visibleInMs, pop.endMs + MAX_OVERDUE_MS);
+  }
+
+  #park(pop: OpenPop, topic: TopicState, visibleInMs: number, untilMs: number): boolean {
     const { limits, clock, deadlines } = this.#context;
-    const leftMs = pop.endMs - clock.monotonicMs();
+    const leftMs = untilMs - clock.monotonicMs();
     if (leftMs <= 0 || this.#size >= limits.maxWaiters) return false;
     const { group } = pop.request;
     let maySpread = isOfIdleWorker(pop);
@@ -95,7 +114,10 @@ export class ParkedPops {
     });
     pop.become('parked');
     pop.topicId = topic.id;
-    this.#lotOf(topic.id, group).pops.set(pop, end);
+    const lot = this.#lotOf(topic.id, group);
+    lot.pops.set(pop, end);
+    end.isOverdue = untilMs > pop.endMs;
+    if (end.isOverdue) lot.overdue++;
     this.#size++;
     deadlines.set(end, Math.max(1, leftMs));
     // The time also counts for equal pops, which are not tried and may wait longer than this one.
@@ -116,7 +138,7 @@ export class ParkedPops {
     const ofTopic = this.#byTopic.get(topicId) ?? new Map<string, ParkingLot>();
     let lot = ofTopic.get(group);
     if (lot === undefined) {
-      lot = { topicId, group, pops: new Map() };
+      lot = { topicId, group, pops: new Map(), overdue: 0 };
       this.#byTopic.set(topicId, ofTopic.set(group, lot));
       this.#ofGroup.getOrInsertComputed(group, () => new Set()).add(lot);
     }
@@ -127,15 +149,16 @@ export class ParkedPops {
     return this.#byTopic.has(topicId);
   }
 
-  /** The parked pops of each group on a topic, oldest first; none if there are more groups than `maxGroups`. */
+  /** The parked pops of each group on a topic, in their order; none if there are more groups than `maxGroups`. */
   lotsOf(topicId: number, maxGroups: number): Iterable<OpenPop>[] {
     const lots = this.#byTopic.get(topicId);
-    return lots === undefined || lots.size > maxGroups ? [] : Array.from(lots.values(), ({ pops }) => pops.keys());
+    return lots === undefined || lots.size > maxGroups ? [] : Array.from(lots.values(), inLine);
   }
 
-  /** Oldest first. */
+  /** In the order in which they are served. */
   of(topicId: number, group: string): Iterable<OpenPop> {
-    return this.#byTopic.get(topicId)?.get(group)?.pops.keys() ?? [];
+    const lot = this.#byTopic.get(topicId)?.get(group);
+    return lot === undefined ? [] : inLine(lot);
   }
 
   grew(topicId: number): void {
@@ -245,7 +268,7 @@ export class ParkedPops {
   *#wakeParked({ topicId, group }: ParkingLot, wanted: Wanted): Task {
     const served = new Set<number>();
     // The entry is replaced when its last pop is woken and parked again.
-    for (const pop of [...(this.#byTopic.get(topicId)?.get(group)?.pops.keys() ?? [])]) {
+    for (const pop of [...this.of(topicId, group)]) {
       // If a pop finds nothing, pops with the same request would find nothing either: they stay parked.
       const asked = 3 * pop.request.queueId + (pop.request.byKey === undefined ? Number(pop.request.ordered) : 2);
       // It may have been closed or answered between two steps, or as a consequence of an earlier pop in this loop.
@@ -282,6 +305,7 @@ export class ParkedPops {
     pop.become('ready');
     this.#context.deadlines.remove(end);
     lot.pops.delete(pop);
+    if (end.isOverdue) lot.overdue--;
     this.#size--;
     if (lot.pops.size === 0) this.#removeLot(lot);
     return true;
