@@ -1,7 +1,7 @@
 import { readU32, writeU32 } from '../base/bytes.ts';
 import { shortLivedBytes } from '../base/slab.ts';
 import { ERRORS, type ErrorCode, LedgerError } from './errors.ts';
-import { pack, unpack } from './msgpack.ts';
+import { copyPacked, type PackedInPlace, packInPlace, unpack } from './msgpack.ts';
 import type { BodyCodec, Operation } from './operations/operation.ts';
 import {
   isSend,
@@ -45,7 +45,7 @@ export type Request = {
      * Present for operations whose answers are remembered (request-key.ts). Missing: the client is of an earlier
      * release.
      */
-    readonly key?: RequestKey;
+    readonly key?: RequestKey | undefined;
   };
 }[RequestOp];
 
@@ -94,17 +94,26 @@ export function popHeadroomBytes(batches: number): number {
  *   into a new frame
  */
 export function encodeFrame(header: readonly unknown[], raw: Uint8Array = NO_BYTES, headroomBytes = 0): Uint8Array {
-  const packed = pack(header);
-  const prefixed = FRAME_PREFIX_BYTES + packed.length;
-  let frame: Uint8Array;
-  if (prefixed <= headroomBytes) {
-    frame = raw.subarray(headroomBytes - prefixed);
-  } else {
-    frame = shortLivedBytes(prefixed + raw.length - headroomBytes);
-    if (raw.length > headroomBytes) frame.set(headroomBytes === 0 ? raw : raw.subarray(headroomBytes), prefixed);
-  }
-  writeU32(frame, 0, packed.length);
-  frame.set(packed, FRAME_PREFIX_BYTES);
+  const packed = packInPlace(header);
+  const rawAt = rawAtBehind(packed);
+  if (rawAt <= headroomBytes) return withHeader(raw.subarray(headroomBytes - rawAt), packed);
+
+  const frame = shortLivedBytes(rawAt + raw.length - headroomBytes);
+  if (raw.length > headroomBytes) frame.set(headroomBytes === 0 ? raw : raw.subarray(headroomBytes), rawAt);
+  return withHeader(frame, packed);
+}
+
+/** Returns a frame whose last `rawBytes` bytes are zero, for a caller that writes the raw region itself. */
+export function blankFrame(header: readonly unknown[], rawBytes: number): Uint8Array {
+  const packed = packInPlace(header);
+  return withHeader(shortLivedBytes(rawAtBehind(packed) + rawBytes), packed);
+}
+
+const rawAtBehind = (header: PackedInPlace): number => FRAME_PREFIX_BYTES + header.end - header.start;
+
+function withHeader(frame: Uint8Array, header: PackedInPlace): Uint8Array {
+  writeU32(frame, 0, header.end - header.start);
+  copyPacked(header, frame, FRAME_PREFIX_BYTES);
   return frame;
 }
 
@@ -139,8 +148,8 @@ export function encodeRequest<O extends RequestOp>(
  * @throws LedgerError BAD_REQUEST naming the field
  */
 export function checkRequest<O extends RequestOp>(op: O, body: Requests[O]): void {
-  const codec = requestCodec(op);
-  codec.decode(codec.encode(body));
+  const { request, isPrechecked } = operationOf(op) as Operation<O, Requests[O], unknown>;
+  if (!isPrechecked) request.decode(request.encode(body));
 }
 
 /** @returns null unless a broker would close the connection because of the size of this request's header */
@@ -218,7 +227,7 @@ function split(frame: Uint8Array, maxHeaderBytes = frame.length): Parts {
   const rawAt = FRAME_PREFIX_BYTES + headerBytes;
   if (headerBytes > maxHeaderBytes || rawAt > frame.length)
     throw new LedgerError('BAD_REQUEST', 'the frame header is larger than the frame or the limit');
-  const header = unpack(frame.subarray(FRAME_PREFIX_BYTES, rawAt));
+  const header = unpack(frame, FRAME_PREFIX_BYTES, rawAt);
   // Further elements come from a newer version and are ignored.
   if (!Array.isArray(header) || header.length < 4)
     throw new LedgerError('BAD_REQUEST', 'the frame header is not an array of 4 values');
@@ -250,16 +259,11 @@ export function decodeRequest(frame: Uint8Array): Request | BadRequest {
     let body = operation.request.decode(header[3]);
     if (op === Op.pull && header.length > 4) body = withPullOptions(body as Requests[typeof Op.pull], header);
     if (isSend(op)) checkSendSizes(body as Requests[typeof Op.send], raw.length);
+    const key = header.length > 4 && operation.isRemembered ? decodeKey(header[4]) : undefined;
+
     // Only sends and parcels carry batches; a parked pull must not keep a large frame alive.
-    const key = header[4] !== undefined && operation.isRemembered ? { key: decodeKey(header[4]) } : {};
-    return {
-      op,
-      requestId,
-      deadlineMs,
-      body,
-      raw: isSend(op) || op === Op.moveJobsIn ? raw : NO_BYTES,
-      ...key,
-    } as Request;
+    const hasBatches = isSend(op) || op === Op.moveJobsIn;
+    return { op, requestId, deadlineMs, body, raw: hasBatches ? raw : NO_BYTES, key } as Request;
   } catch (error) {
     // Only this request is wrong, and the next frame's start is known: the other requests on the connection must not
     // fail.
@@ -296,7 +300,7 @@ export function decodeBrokerFrame(frame: Uint8Array, opOf: (requestId: number) =
   const third = u16(header[2], 'error');
   switch (kind) {
     case Op.sendAcks:
-      return header[4] === undefined
+      return header.length === 4
         ? { kind: 'sendAcks', raw }
         : { kind: 'sendAcks', raw, causes: causeList(header[4], 'causes') };
     case Op.push: {

@@ -1,7 +1,6 @@
 import { readU32, readU53, writeU32, writeU53 } from '../base/bytes.ts';
-import { shortLivedBytes } from '../base/slab.ts';
 import { LedgerError } from './errors.ts';
-import { encodeFrame } from './frame.ts';
+import { blankFrame } from './frame.ts';
 import type { SendResult } from './operations/send.ts';
 import { droppedOfOffset, MAX_SEND_PARTS, offsetOfDropped } from './operations/send.ts';
 import { Op } from './operations.ts';
@@ -20,19 +19,20 @@ import { MAX_TEXT } from './schema.ts';
  */
 const ACK_BYTES = 8;
 const PART_BYTES = 24;
-const HEADER_BYTES = 16;
-/** Enough for three sends. Most frames answer one, and should not cost an allocation of their own. */
-const FIRST_CAPACITY_BYTES = 128;
 /** Maximum number of different texts in a frame. Parts with further ones have only their error number. */
 const MAX_CAUSES = 1_024;
 
 /** Gathers acknowledgements; take() returns the frame and starts a new one. */
 export class SendAckWriter {
-  #bytes: Uint8Array | null = null;
-  #end = 0;
+  /**
+   * For each send its request id and its number of parts, then error, cause, baseOffset and logTimeMs of each part. The
+   * bytes are written when their size is known, straight into the frame.
+   */
+  #fields: number[] = [];
+  #rawBytes = 0;
   #count = 0;
-  /** The position of each text. */
-  readonly #causes = new Map<string, number>();
+  /** The position of each text; null until there is one. */
+  #causes: Map<string, number> | null = null;
 
   get empty(): boolean {
     return this.#count === 0;
@@ -41,74 +41,77 @@ export class SendAckWriter {
   /** One part. `baseOffset` −1 = unknown. */
   add(requestId: number, error: number, baseOffset: number, logTimeMs: number): void {
     this.#begin(requestId, 1);
-    this.#part(error, 0, baseOffset, logTimeMs);
+    this.#fields.push(error, 0, baseOffset, logTimeMs);
   }
 
   /** @param results error, baseOffset, logTimeMs of each part, flat @param causes by part, the text of its error */
   addParts(requestId: number, results: ArrayLike<number>, causes?: readonly (string | undefined)[]): void {
     this.#begin(requestId, results.length / 3);
-    for (let i = 0; i < results.length; i += 3)
-      this.#part(
-        results[i] as number,
-        causes === undefined ? 0 : this.#positionOf(causes[i / 3]),
-        results[i + 1] as number,
-        results[i + 2] as number,
-      );
+    for (let i = 0; i < results.length; i += 3) {
+      const cause = this.#positionOf(causes?.[i / 3]);
+      this.#fields.push(results[i] as number, cause, results[i + 1] as number, results[i + 2] as number);
+    }
   }
 
   /** @returns the frame of everything added since the last call. The caller owns it */
   take(): Uint8Array {
     const header: unknown[] = [Op.sendAcks, 0, 0, this.#count];
-    if (this.#causes.size > 0) {
-      header.push([...this.#causes.keys()].map((cause) => cause.slice(0, MAX_TEXT)));
-      this.#causes.clear();
-    }
-    const frame = encodeFrame(header, (this.#bytes as Uint8Array).subarray(0, this.#end), HEADER_BYTES);
-    this.#bytes = null;
+    if (this.#causes !== null) header.push([...this.#causes.keys()].map((cause) => cause.slice(0, MAX_TEXT)));
+    const frame = blankFrame(header, this.#rawBytes);
+    writeAcks(frame, frame.length - this.#rawBytes, this.#fields);
+
+    this.#fields = [];
+    this.#rawBytes = 0;
     this.#count = 0;
+    this.#causes = null;
     return frame;
+  }
+
+  #begin(requestId: number, parts: number): void {
+    this.#fields.push(requestId, parts);
+    this.#rawBytes += ACK_BYTES + parts * PART_BYTES;
+    this.#count += 1;
   }
 
   #positionOf(cause: string | undefined): number {
     if (cause === undefined) return 0;
+    this.#causes ??= new Map();
     if (!this.#causes.has(cause) && this.#causes.size < MAX_CAUSES) this.#causes.set(cause, this.#causes.size + 1);
     return this.#causes.get(cause) ?? 0;
   }
+}
 
-  #begin(requestId: number, parts: number): void {
-    const bytes = this.#ensureCapacity(ACK_BYTES + parts * PART_BYTES);
-    writeU32(bytes, this.#end, requestId);
-    writeU32(bytes, this.#end + 4, parts);
-    this.#end += ACK_BYTES;
-    this.#count += 1;
-  }
+function writeAcks(frame: Uint8Array, rawAt: number, fields: readonly number[]): void {
+  let read = 0;
+  const next = (): number => fields[read++] as number;
 
-  #part(error: number, cause: number, baseOffset: number, logTimeMs: number): void {
-    const bytes = this.#bytes as Uint8Array;
-    const at = this.#end;
-    writeU32(bytes, at, error);
-    writeU32(bytes, at + 4, error === 0 ? droppedOfOffset(baseOffset) : cause);
-    if (baseOffset >= 0 || (error === 0 && cause > 0)) {
-      writeU53(bytes, at + 8, baseOffset >= 0 ? baseOffset : cause);
-    } else {
-      writeU32(bytes, at + 8, 0xffff_ffff);
-      writeU32(bytes, at + 12, 0xffff_ffff);
-    }
-    writeU53(bytes, at + 16, logTimeMs);
-    this.#end += PART_BYTES;
+  for (let at = rawAt; at < frame.length;) {
+    const requestId = next();
+    const parts = next();
+    writeU32(frame, at, requestId);
+    writeU32(frame, at + 4, parts);
+    at += ACK_BYTES;
+    for (let i = 0; i < parts; i++, at += PART_BYTES) writePart(frame, at, next(), next(), next(), next());
   }
+}
 
-  #ensureCapacity(sizeBytes: number): Uint8Array {
-    if (this.#bytes === null) {
-      this.#bytes = shortLivedBytes(Math.max(FIRST_CAPACITY_BYTES, HEADER_BYTES + sizeBytes));
-      this.#end = HEADER_BYTES;
-    } else if (this.#end + sizeBytes > this.#bytes.length) {
-      const larger = shortLivedBytes(Math.max(this.#bytes.length * 4, this.#end + sizeBytes));
-      larger.set(this.#bytes.subarray(0, this.#end));
-      this.#bytes = larger;
-    }
-    return this.#bytes;
+function writePart(
+  frame: Uint8Array,
+  at: number,
+  error: number,
+  cause: number,
+  baseOffset: number,
+  logTimeMs: number,
+): void {
+  writeU32(frame, at, error);
+  writeU32(frame, at + 4, error === 0 ? droppedOfOffset(baseOffset) : cause);
+  if (baseOffset >= 0 || (error === 0 && cause > 0)) {
+    writeU53(frame, at + 8, baseOffset >= 0 ? baseOffset : cause);
+  } else {
+    writeU32(frame, at + 8, 0xffff_ffff);
+    writeU32(frame, at + 12, 0xffff_ffff);
   }
+  writeU53(frame, at + 16, logTimeMs);
 }
 
 /**
