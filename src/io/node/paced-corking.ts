@@ -3,7 +3,7 @@ import type { Task } from '../../base/task.ts';
 import type { Scheduler } from '../scheduler.ts';
 import { nextTick } from './real-time.ts';
 
-export type CorkedSocket = Pick<Socket, 'cork' | 'uncork'>;
+export type CorkedSocket = Pick<Socket, 'cork' | 'uncork' | 'writableCorked'>;
 
 /**
  * Like Corking, for all sockets of a listener. Each socket needs a system call of its own, which takes 10 to 50 µs, and
@@ -12,9 +12,8 @@ export type CorkedSocket = Pick<Socket, 'cork' | 'uncork'>;
  */
 export class PacedCorking {
   readonly #scheduler: Scheduler;
-  readonly #corked = new Set<CorkedSocket>();
-  /** A later call of #write() is certain. */
-  #willFlush = false;
+  /** In the order of their first writes. While there are any, a later call of #write() is certain. */
+  #waiting: CorkedSocket[] = [];
 
   constructor(scheduler: Scheduler) {
     this.#scheduler = scheduler;
@@ -22,17 +21,14 @@ export class PacedCorking {
 
   /** Call it before each write. */
   cork(socket: CorkedSocket): void {
-    if (this.#corked.has(socket)) return;
-    this.#corked.add(socket);
+    if (socket.writableCorked > 0) return;
     socket.cork();
-    if (this.#willFlush) return;
-    this.#willFlush = true;
-    nextTick(this.#flush);
+    if (this.#waiting.push(socket) === 1) nextTick(this.#flush);
   }
 
   /** Writes at once what waits for this socket. */
   uncork(socket: CorkedSocket): void {
-    if (this.#corked.delete(socket)) socket.uncork();
+    if (socket.writableCorked > 0) socket.uncork();
   }
 
   readonly #flush = (): void => {
@@ -46,11 +42,13 @@ export class PacedCorking {
 
   /** @returns false if the budget ended first */
   #write(): boolean {
-    for (const socket of this.#corked) {
-      this.uncork(socket);
-      if (this.#corked.size > 0 && this.#scheduler.shouldYield()) return false;
-    }
-    this.#willFlush = false;
-    return true;
+    const waiting = this.#waiting;
+    let written = 0;
+    do this.uncork(waiting[written++] as CorkedSocket);
+    while (written < waiting.length && !this.#scheduler.shouldYield());
+
+    const isComplete = written === waiting.length;
+    this.#waiting = isComplete ? [] : waiting.slice(written);
+    return isComplete;
   }
 }

@@ -20,6 +20,13 @@ export function containErrors(stream: Duplex): void {
   stream.on('error', () => stream.destroy());
 }
 
+/** Makes the callback of a write. The owner of the socket learns of a failed write by 'close'. */
+export function afterSuccess(onFlushed: () => void): (error?: Error | null) => void {
+  return (error) => {
+    if (error === null || error === undefined) onFlushed();
+  };
+}
+
 /** @returns the bound port; rejects when the address cannot be bound */
 function listening(server: Server, host: string, port: number): Promise<number> {
   return new Promise((resolve, reject) => {

@@ -3,7 +3,7 @@ import { connect, TLSSocket } from 'node:tls';
 import type { AddressHints, Listener, PortTls, StreamConnection, StreamHandlers } from '../net.ts';
 import { Corking } from './corking.ts';
 import { brokerLookup } from './names.ts';
-import { containErrors, listenerOf, remoteAddressOf } from './sockets.ts';
+import { afterSuccess, containErrors, listenerOf, remoteAddressOf } from './sockets.ts';
 import { addTls } from './tls-port.ts';
 
 /** Time after which the kernel probes a silent peer. Raft's heartbeats notice it much earlier. */
@@ -53,14 +53,7 @@ class NodeStream implements StreamConnection {
   write(bytes: Uint8Array, onFlushed?: () => void): void {
     if (this.#socket.destroyed) return;
     this.#corking.cork(this.#socket);
-    this.#socket.write(
-      bytes,
-      onFlushed === undefined
-        ? undefined
-        : (error) => {
-            if (error === null || error === undefined) onFlushed();
-          },
-    );
+    this.#socket.write(bytes, onFlushed && afterSuccess(onFlushed));
   }
 
   destroy(): void {

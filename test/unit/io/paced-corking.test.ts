@@ -8,12 +8,12 @@ const afterCallback = (): Promise<void> => new Promise((resolve) => process.next
 function world(count: number, writesPerTurn: number) {
   const written: number[] = [];
   const sockets = Array.from({ length: count }, (_, id) => ({
-    corks: 0,
+    writableCorked: 0,
     cork() {
-      this.corks++;
+      this.writableCorked++;
     },
     uncork() {
-      this.corks--;
+      this.writableCorked--;
       written.push(id);
     },
   }));
@@ -25,7 +25,7 @@ test('the writes of one callback to a socket leave together, right after it', as
   for (const socket of [...sockets, ...sockets]) corking.cork(socket);
   expect(written).toEqual([]);
   await afterCallback();
-  expect([written, sockets.map(({ corks }) => corks)]).toEqual([
+  expect([written, sockets.map(({ writableCorked }) => writableCorked)]).toEqual([
     [0, 1],
     [0, 0],
   ]);
