@@ -28,20 +28,10 @@ import { SendAckWriter } from '../protocol/send-acks.ts';
 import { Backlog } from './backlog.ts';
 import { type LargeResponses, UnfinishedFrames } from './large-frames.ts';
 import type { GatewayLimits } from './limits.ts';
+import { RequestKind } from './request-kind.ts';
 import type { Traffic } from './traffic.ts';
 
 const NO_FRAME = new Uint8Array(0);
-
-/**
- * Unanswered requests are limited by their kind, so that none can displace another. Pulls and pops may be parked, and
- * so may the waits for the ends and events of jobs. Sends, heartbeats and commits are among the others.
- */
-export type RequestKind = 'pulls and pops' | 'waits for results' | 'requests';
-
-export function kindOf({ op, body }: Request): RequestKind {
-  if (isPoll(op)) return 'pulls and pops';
-  return isWait(op, body) ? 'waits for results' : 'requests';
-}
 
 /** Callbacks from a session to its gateway. */
 export interface SessionOwner {
@@ -84,7 +74,9 @@ export class ClientSession implements Session {
   readonly #owner: SessionOwner;
   /** Unanswered requests, with the size of their raw bytes. admit() bounds their number. */
   readonly #pending = new Map<number, Asked & { readonly rawBytes: number; readonly kind: RequestKind }>();
-  readonly #pendingCounts: Record<RequestKind, number> = { 'pulls and pops': 0, 'waits for results': 0, requests: 0 };
+  readonly #polls: RequestKind;
+  readonly #waits: RequestKind;
+  readonly #others: RequestKind;
   #pendingRawBytes = 0;
   #isWindowFull = false;
   #paused = false;
@@ -128,6 +120,9 @@ export class ClientSession implements Session {
     this.identity = identity;
     this.#connection = connection;
     this.#owner = owner;
+    this.#polls = new RequestKind('pulls and pops', owner.limits, true);
+    this.#waits = new RequestKind('waits for results', owner.limits, true);
+    this.#others = new RequestKind('requests', owner.limits, false);
     this.#frames = new UnfinishedFrames(
       owner.scheduler,
       owner.largeResponses,
@@ -185,17 +180,9 @@ export class ClientSession implements Session {
     return this.#paused;
   }
 
-  /** Whether the request of this kind that was admitted last must be answered at once, although it asks to wait. */
-  mayNotWait(kind: RequestKind): boolean {
-    return this.#pendingCounts[kind] > this.#owner.limits.maxConnectionRequests;
-  }
-
-  /**
-   * The limit of unanswered requests of a kind. It is twice the number that may be parked: otherwise idle queues would
-   * leave no capacity for reading further queues.
-   */
-  maxPending(kind: RequestKind): number {
-    return (kind === 'requests' ? 1 : 2) * this.#owner.limits.maxConnectionRequests;
+  kindOf({ op, body }: Request): RequestKind {
+    if (isPoll(op)) return this.#polls;
+    return isWait(op, body) ? this.#waits : this.#others;
   }
 
   /** Passes a frame from the client to the receiver, in this turn or a later one. */
@@ -207,10 +194,10 @@ export class ClientSession implements Session {
   admit({ requestId, op, body, raw }: Request, kind: RequestKind): ErrorCode | null {
     // The client could not distinguish two answers with the same id.
     if (this.#pending.has(requestId)) return 'BAD_REQUEST';
-    if (this.#pendingCounts[kind] >= this.maxPending(kind)) return 'TOO_MANY';
+    if (kind.pending >= kind.maxPending) return 'TOO_MANY';
 
     this.#pending.set(requestId, { op, body, rawBytes: raw.length, kind });
-    this.#pendingCounts[kind]++;
+    kind.pending++;
     this.#pendingRawBytes += raw.length;
     if (!this.#isWindowFull && this.#pendingRawBytes > this.#owner.limits.sendWindowBytes) {
       this.#isWindowFull = true;
@@ -379,7 +366,7 @@ export class ClientSession implements Session {
     if (request === undefined) return null;
     const { kind, rawBytes } = request;
     this.#pending.delete(requestId);
-    this.#pendingCounts[kind]--;
+    kind.pending--;
     this.#pendingRawBytes -= rawBytes;
     // Resume only at half the window: resuming at each answer would read one frame at a time.
     if (this.#isWindowFull && this.#pendingRawBytes <= this.#owner.limits.sendWindowBytes / 2) {
