@@ -8,6 +8,7 @@ export interface ItemErrors {
   readonly causes?: readonly { readonly error: number; readonly text: string }[] | undefined;
 }
 
+/** The text of each error number that the answer has. */
 export const itemCauses = optional(list(map({ error: u16, text })));
 
 /** The field `causes` of a response; nothing if no item was refused. */

@@ -61,7 +61,9 @@ export type SiteProof = Value<typeof siteProof>;
 
 /**
  * For a client that finds a leader of one broker group at each of two sites. It gives the `challenge` of the lower
- * generation to the higher one, and carries the `proof` back. Only a leader answers, also one that is barred.
+ * generation to the higher one, and carries the `proof` back. Only a leader answers, also one that is barred. A valid
+ * proof of a higher generation stops this broker group. The answer has a `proof` for the given `challenge`, unless the
+ * group has stopped.
  */
 export const siteStanding = operation(215, {
   needs: 'login',

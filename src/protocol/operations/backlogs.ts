@@ -23,6 +23,7 @@ const dropCause = oneOf('age', 'size', 'disk');
 export type DropCause = Value<typeof dropCause>;
 
 const droppedMessages = map({
+  /** `%RETENTION%` stands for an extended retention that ended early, and `%UNREAD%` for a topic that had no reader. */
   group: name,
   topic: name,
   /** Deleted before the group had finished them. */
@@ -52,7 +53,7 @@ const oldBacklog = map({
 export type OldBacklog = Value<typeof oldBacklog>;
 
 const policyFields = {
-  /** For topics without their own. Missing: the broker group was upgraded, and drops as before. */
+  /** For topics without their own. Missing: no leader has written one to the log yet, so backlogs are dropped. */
   general: optional(backlogPolicy),
   policies: list(map({ topic: name, policy: backlogPolicy })),
 };
@@ -66,15 +67,19 @@ export const backlogStatus = map({
   /** Only for the limits that also delete a kept backlog. */
   expiring: optional(expiring),
   old: list(oldBacklog),
-  /** The recent ones, newest first. */
+  /** Those of the last 7 days, newest first. */
   drops: list(droppedMessages),
 });
 export type BacklogStatus = Value<typeof backlogStatus>;
 
-/** Tells a consumer that its group has missed messages. */
+/**
+ * A text for the client's log. One consumer gets it after retention has dropped messages of its group, or when a new
+ * group skips some by the default rule. Two workers get it if only one of them asks for order.
+ */
 export const groupWarning = map({ group: name, topic: name, text });
 export type GroupWarning = Value<typeof groupWarning>;
 
+/** Sets the backlog policy of a topic. The topic `*` stands for all that have none of their own. */
 export const backlogPolicySet = operation(130, {
   needs: { cluster: 'Update' },
   answeredBy: 'leader',

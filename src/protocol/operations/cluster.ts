@@ -20,7 +20,7 @@ export const clusterStatus = operation(40, {
   response: clusterStatusResponse,
 });
 
-/** Marks a broker group as open, drained or removed. */
+/** Marks a broker group as open, drained or removed. New topics get queues on an open broker group only. */
 export const groupMark = operation(46, {
   needs: { cluster: 'Update' },
   answeredBy: 'leader',
@@ -34,8 +34,8 @@ export const groupMark = operation(46, {
 });
 
 /**
- * Takes a lost broker group out of the routes of one replica, until a member of it returns. The group cannot mark
- * itself as removed.
+ * Takes a lost broker group out of the routes of one replica, while all members of that group are dead and until one
+ * returns. A lost group cannot mark itself as removed.
  */
 export const routeDrop = operation(55, {
   needs: { cluster: 'Update' },
@@ -44,7 +44,10 @@ export const routeDrop = operation(55, {
   response: empty,
 });
 
-/** Stores that a lost broker group takes no part in the cluster if it starts again. */
+/**
+ * Stores that a lost broker group takes no part in the cluster if it starts again. This broker group then leaves the
+ * lost one out of its routes, and tells it so.
+ */
 export const groupGiveUp = operation(106, {
   needs: { cluster: 'Update' },
   answeredBy: 'leader',

@@ -16,6 +16,7 @@ const timeFields = {
   /** The replica does not lead: `logTimeMs` is the time with which it would begin. */
   isTimeEstimated: optional(bool),
 };
+/** The time of a broker group. Only the broker of `ledgermq/testing` also pushes it, after `advance()`. */
 export const brokerTime = map(timeFields);
 export type BrokerTime = Value<typeof brokerTime>;
 
@@ -65,7 +66,10 @@ export const hello = operation(2, {
     maxCodec: optional(u16),
     /** Clients create a missing topic when they first send to it. */
     autoCreateTopics: optional(bool),
-    /** Always true: the broker serves no feature level below that of the release before it. Missing before 0.8.0. */
+    /**
+     * Always true: the broker serves no feature level below that of the release before it. Missing before 0.8.0. A
+     * client refuses a broker without it.
+     */
     enforcesLevel: optional(bool),
     /**
      * The broker's part of the login. Missing although the client sent `auth`: the broker is of a release without
@@ -133,7 +137,10 @@ export const empty: Schema<Empty> = map({});
 
 export const ping = operation(3, { needs: 'nothing', answeredBy: 'any', request: empty, response: brokerTime });
 
-/** Pushed before the broker closes the connection. */
+/**
+ * Pushed before the broker closes the connection. With error 0, the broker is stopping: it still answers pending
+ * requests, and the client continues with another broker. With any other error, it closes the connection now.
+ */
 export const goAway = map({
   /** A number of ERRORS; 0 = an orderly stop. */
   error: u16,

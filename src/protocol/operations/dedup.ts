@@ -13,8 +13,8 @@ export const sendDeduplicated = operation(200, {
 });
 
 /**
- * The same, and each message names a consumer group: a key is also free if that group has finished the message that has
- * it.
+ * Like sendDeduplicated, and each message names a consumer group. A key is also free if that group has finished the
+ * message that has it.
  */
 export const sendUnique = operation(165, {
   needs: 'handler',
@@ -24,7 +24,7 @@ export const sendUnique = operation(165, {
   response: send.response,
 });
 
-/** The same, and each message says how long its job keeps the key in that group. */
+/** Like sendUnique, and each message says how long its job keeps the key in that group. */
 export const sendJobs = operation(202, {
   needs: 'handler',
   answeredBy: 'any',
@@ -33,7 +33,7 @@ export const sendJobs = operation(202, {
   response: send.response,
 });
 
-/** The same, but each job takes its key, and removes the job that had it. */
+/** Like sendJobs, but each job takes its key, and removes the job that had it. */
 export const sendReplacing = operation(166, {
   needs: 'handler',
   answeredBy: 'any',

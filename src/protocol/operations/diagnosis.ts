@@ -13,7 +13,10 @@ export const MAX_NAMED_TAGS = 256;
 /** The dashboard's name in its hello. */
 export const DASHBOARD_AGENT = 'ledgermq-dashboard';
 
-/** The tags of a consumer's filters, for operators: pulls and pops have only their hashes. */
+/**
+ * The tags of a consumer's filters, for operators: pulls and pops have only their hashes. Consumers send them with
+ * groupHeartbeat and pop, and diagnose returns them.
+ */
 export const namedTags = list(textUpTo(MAX_SHOWN_FILTER_CHARACTERS), MAX_NAMED_TAGS);
 
 const filterUse = map({

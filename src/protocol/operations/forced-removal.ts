@@ -8,8 +8,9 @@ const queuePlaces = list(u53);
 
 /**
  * One step of a walk that removes the matching jobs in the queues of a topic, even if they run
- * (src/broker/jobs/removal/forced-removal.ts). Safe to repeat. A filter also needs Sub on the topic.
- * JOB_RUNNING: a worker has not confirmed that its handlers are stopped.
+ * (src/broker/jobs/removal/forced-removal.ts). Safe to repeat. A filter also needs Sub on the topic. The last step
+ * waits for the workers' jobsStopped, and fails with JOB_RUNNING after 8 s. The client then removes the delayed jobs
+ * and walks again, until a further walk matches nothing. Then it removes the dead letters.
  */
 export const jobRevokeAll = operation(229, {
   needs: { topic: 'Pub', group: 'Sub' },
@@ -38,11 +39,17 @@ export const jobRevokeAll = operation(229, {
   }),
 });
 
-/** Pushed to a worker that may have jobs which were removed by force. It renews its jobs at once, to learn which. */
+/**
+ * Pushed to a worker that may have jobs which were removed by force. It renews its jobs at once, and aborts those that
+ * it has lost. Only the agent `ledgermq-node` from 0.9.0 on gets this push.
+ */
 export const jobsRevoked = map({
   group: name,
   topic: name,
-  /** The jobs were selected by this key. Their handlers must add no further job with it. */
+  /**
+   * The jobs were selected by this key. The worker refuses their handlers' sends with it, and waits for those under
+   * way.
+   */
   key: optional(text),
   /** With `key`: the removal of these jobs is proposed, and the key applies to them without a renewal. */
   proposed: optional(list(map({ queueId: u16, offset: messageOffset }))),

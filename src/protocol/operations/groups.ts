@@ -47,11 +47,11 @@ const assignedQueue = map({
   /** Epoch at which this member became the owner: sent with pulls and commits. */
   epoch: u53,
   /**
-   * Number of consecutive owners that stopped responding before they had processed the message at committedOffset;
-   * missing: none.
+   * Number of consecutive owners that hung, with their connection open, before they had processed the message at
+   * committedOffset; missing: none.
    */
   silentOwners: optional(u32),
-  /** The same for owners that died. */
+  /** The same for owners that died or hung. */
   deadOwners: optional(u32),
   /** One of them died after a groupIsolate for this message, and no owner has given the queue up since. */
   isCause: optional(bool),
@@ -60,7 +60,10 @@ const assignedQueue = map({
 });
 export type AssignedQueue = Value<typeof assignedQueue>;
 
-/** The queues of one member at this broker group. Also pushed when they change. */
+/**
+ * The queues of one member at this broker group. Also pushed when they change. One frame has the whole assignment. With
+ * the 100,000 queues that a broker group can have, it takes 5 MB, and up to 36 MB with the longest topic names.
+ */
 export const assignment = map({
   group: name,
   member: name,
@@ -70,17 +73,20 @@ export const assignment = map({
   queues: longList(assignedQueue),
   /**
    * Queues that another member is to get: this member finishes its messages, then sends groupRelease with the final
-   * offset.
+   * offset. It keeps a queue until then, or until its session ends.
    */
   revoking: longList(queue),
   /** In the response to a join with `begin`: every queue of the group has a committed offset. */
   placed: optional(bool),
   /**
    * The first epoch since a recovery, restore or promotion. Offsets that were read under a lower one may have other
-   * messages now.
+   * messages now. So a member that has read a queue under a lower epoch begins again at `committedOffset`.
    */
   epochFloor: optional(u53),
-  /** No offset was reset after this epoch. If a member's last assignment is older, a new epoch of a queue may be a reset. */
+  /**
+   * No offset was reset after this epoch. If a member's last assignment had a lower epoch, it begins again at
+   * `committedOffset` in each queue whose epoch has changed.
+   */
   resetEpoch: optional(u53),
 });
 export type Assignment = Value<typeof assignment>;
@@ -100,18 +106,24 @@ const groupJoinRequest = map({
    */
   address: optional(name),
   sessionTimeoutMs: u32,
-  /** byConfig: the queues that this member wants. */
+  /** byConfig: the queues that this member wants, at most 1,000. */
   queues: optional(list(map({ topic: name, brokerName: name, queueId: u16 }))),
   /**
    * For strategies by zone: the zones of broker groups, the same for all members. The member's own zone is in its
-   * hello.
+   * hello. At most 1,024.
    */
   brokerZones: optional(list(map({ brokerName: name, zone: name }))),
   /** byMachineRoom: zones whose queues are consumed, the same for all members. */
   machineRooms: optional(list(name)),
-  /** The member supports retries: it may own the group's %RETRY% queue, and reads PulledBatch.reference. */
+  /**
+   * The member supports retries: it may own the group's %RETRY% queue, and reads PulledBatch.reference. Such members
+   * share these queues without naming them.
+   */
   retries: optional(bool),
-  /** Hash of the filters that the broker applies for the member; 0 = none. The same for all members that send it. */
+  /**
+   * Hash of the filters that the broker applies for the member; 0 = none. The same for all members that send it. The
+   * client library defines the hash.
+   */
   filterHash: optional(u32),
   /**
    * Where the group begins in queues without an offset; the broker commits it before it responds. Missing: the member
@@ -134,8 +146,9 @@ export const groupJoin = operation(14, {
 const groupHeartbeatRequest = map({
   group: name,
   member: name,
+  /** Of the assignment that the member has. */
   epoch: u53,
-  /** As in the join. If the group could not store this when the member joined, the member is asked to join again. */
+  /** As in the join. After a join without it, the answer is UNKNOWN_MEMBER, and the member must join again. */
   retries: optional(bool),
   tags: optional(namedTags),
   /** The member handles the messages of a queue side by side, so its group need not wait at a seal. */
@@ -144,7 +157,10 @@ const groupHeartbeatRequest = map({
   canSkip: optional(bool),
 });
 export type GroupHeartbeatRequest = Value<typeof groupHeartbeatRequest>;
-/** The assignment is null when the member's epoch is current. So the next heartbeat makes up for a lost push. */
+/**
+ * The assignment is nil when the member's epoch is current, so the next heartbeat makes up for a lost push. It is also
+ * nil if the connection is congested or a large assignment has to wait; it is then pushed later.
+ */
 export const groupHeartbeat = operation(15, {
   needs: { group: 'Sub' },
   answeredBy: 'leader',
@@ -159,6 +175,10 @@ const groupReleaseRequest = map({
   queues: list(map({ topic: name, queueId: u16, epoch: u53, offset: boundaryOffsetOrNone })),
 });
 export type GroupReleaseRequest = Value<typeof groupReleaseRequest>;
+/**
+ * Gives queues up, each with its final offset or −1. It needs Sub on the group, and Sub or Update on each topic for
+ * which it has an offset.
+ */
 export const groupRelease = operation(16, {
   needs: ({ group, queues }: GroupReleaseRequest) =>
     needsOfOffsets(
@@ -198,7 +218,10 @@ export const groupIsolate = operation(19, {
   response: empty,
 });
 
-/** A consumer has skipped expired messages. The leader only counts them, for operators. */
+/**
+ * A consumer has skipped messages, because log time had reached their property `__RMQ.TRANSIENT.EXPIRES` (ms since
+ * 1970). The leader only counts them, for operators.
+ */
 export const groupExpired = operation(220, {
   needs: { topic: 'Sub', group: 'Sub' },
   answeredBy: 'leader',
@@ -223,7 +246,8 @@ export const groupMembers = operation(235, {
 const lockFields = { group: name, member: name, queues: list(queue) };
 const lockRequest = map(lockFields);
 /**
- * Takes or renews locks for 60 s, in a group whose members share out the queues themselves.
+ * Takes or renews locks for 60 s, in a group with the strategy `byClients`, whose members share out the queues
+ * themselves. It needs Sub on the group and on each topic.
  */
 export const groupLock = operation(236, {
   needs: ({ group, queues }: Value<typeof lockRequest>) =>
@@ -271,6 +295,7 @@ export const groupList = operation(34, {
         members: u32,
         lag: u53,
         popConsumers: optional(u32),
+        /** Stored dead letters that have a mark, because they were replayed or removed. */
         settledLetters: optional(u53),
         retrying,
         /** Its members keep their own offsets, so `lag` does not tell how far they have read. */
@@ -359,7 +384,10 @@ export const groupSkip = operation(238, {
   response: map({ state: skipState }),
 });
 
-/** Pushed for groupSkip. If this is its oldest unfinished message, the owner counts it as finished, and commits. */
+/**
+ * Pushed for groupSkip. If this is its oldest unfinished message, the owner counts it as finished, and commits. Only
+ * members with `canSkip` get it.
+ */
 export const skipWanted = map({
   group: name,
   member: name,

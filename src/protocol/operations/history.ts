@@ -11,7 +11,7 @@ const measured: Schema<number> = (value, field) =>
 
 export const SENDS_WINDOW_MS = 300_000;
 
-/** Send requests that the replica has answered in the last SENDS_WINDOW_MS. A request may have many messages. */
+/** Send requests that the replica has answered in the last SENDS_WINDOW_MS ms. A request may have many messages. */
 const sendFigures = map({
   count: u53,
   /**
@@ -40,7 +40,7 @@ const notedPace = map({
   /** Attempts that were acknowledged or have failed, and the sum of their durations. */
   handled: steps,
   handlingMs: steps,
-  /** Messages that were popped for a further attempt in the last RETRIES_WINDOW_MS. */
+  /** Messages that were popped for a further attempt in the last RETRIES_WINDOW_MS ms. */
   retries: u53,
 });
 export type NotedPace = Value<typeof notedPace>;
@@ -62,7 +62,8 @@ export type HistoryResponse = Value<typeof historyResponse>;
 
 /**
  * What the replica has seen in the last hour: the lag of `group` in messages, or the messages that were stored per
- * second in `topic`. With neither, it is the rate of all topics together.
+ * second in `topic`. With neither, it is the rate of all topics together. It has a value for each step of
+ * HISTORY_STEP_MS ms.
  */
 export const history = operation(48, {
   needs: 'login',

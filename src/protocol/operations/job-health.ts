@@ -76,11 +76,11 @@ const queueHealth = map({
   /** false: the leader has not read the queue yet, or watches too many. */
   isJudged: bool,
   /**
-   * Without `isJudged`, what an earlier leader has found. `exactKind` replaces `kind` for a client that knows it.
-   * `worker`: with failingWorker, if the user may inspect the group.
+   * Without `isJudged`, what an earlier leader has found. `exactKind` (expiring, skipping, sealed or partlyFailing)
+   * replaces `kind` for a client that knows it. `worker`: with failingWorker, if the user may inspect the group.
    */
   trouble: optional(map({ kind: oneOf(...TROUBLES), exactKind: optional(text), forMs: u53, worker: optional(text) })),
-  /** Finished jobs and failed attempts in each step, oldest first. An expired job is neither. */
+  /** Finished jobs and failed attempts in each step of HEALTH_STEP_MS ms, oldest first. An expired job is neither. */
   finished: list(u53, HEALTH_STEPS),
   failed: list(u53, HEALTH_STEPS),
 });

@@ -36,7 +36,10 @@ const messageGetResponse = map({
 });
 export type MessageGetResponse = Value<typeof messageGetResponse>;
 
-/** Gets a message by id, or by queue and offset if the id is empty. Raw region of the response: the batch. */
+/**
+ * Gets a message by its id of 32 hex digits, or by queue and offset if the id is empty. Raw region of the response: the
+ * batch; by offset and with a `reference`, only that part of it.
+ */
 export const messageGet = operation(37, {
   needs: 'handler',
   answeredBy: 'currentLeader',

@@ -66,7 +66,10 @@ export const moveSettle = operation(247, {
   response: empty,
 });
 
-/** Where the later messages of an ordering key go, which has placed an earlier one in this queue. */
+/**
+ * Where the later messages of an ordering key go, for the replay of a dead letter. `queueId` is the queue that the
+ * letter came from, and `keyHash` the hash of its ordering key.
+ */
 export const moveKeyQueue = operation(248, {
   needs: { topic: 'Pub' },
   answeredBy: 'currentLeader',
@@ -92,8 +95,11 @@ export const moveExpect = operation(241, {
 const timerCursor = map({ list: u53, unit: u53 });
 export type TimerCursor = Value<typeof timerCursor>;
 
-/** The frame's data has a batch for each job. */
-const parcelFields = { number: u53, jobs: list(map({ queueId: u16, sizeBytes: u32 }), MAX_PARCEL_JOBS) };
+const parcelFields = {
+  number: u53,
+  /** The raw region has a batch for each job. */
+  jobs: list(map({ queueId: u16, sizeBytes: u32 }), MAX_PARCEL_JOBS),
+};
 
 const packRequest = map({
   to: name,
@@ -121,7 +127,7 @@ const jobsOutRequest = map({ topic: name, stored: u53, pack: optional(packReques
 
 /**
  * Forgets the parcel with the number `stored`. Answers with the unconfirmed parcel; if there is none, `pack` makes the
- * next.
+ * next. It needs Update and Sub on the topic.
  */
 export const moveJobsOut = operation(242, {
   needs: ({ topic }: Value<typeof jobsOutRequest>) => [onTopic(topic, 'Update'), onTopic(topic, 'Sub')],
@@ -139,7 +145,10 @@ export const moveJobsOut = operation(242, {
 
 const jobsInRequest = map({ topic: name, from: name, ...parcelFields });
 
-/** Stores each job of a parcel once. Without jobs, it asks whether the broker group takes another parcel. */
+/**
+ * Stores each job of a parcel once. Without jobs, it asks whether the broker group takes another parcel. It needs
+ * Update and Pub on the topic.
+ */
 export const moveJobsIn = operation(243, {
   needs: ({ topic }: Value<typeof jobsInRequest>) => [onTopic(topic, 'Update'), onTopic(topic, 'Pub')],
   answeredBy: 'leader',
@@ -163,7 +172,7 @@ export const moveKeysOut = operation(244, {
 
 const keysInRequest = map({ topic: name, keys: movedKeys });
 
-/** Takes those keys that are free. */
+/** Takes those keys from moveKeysOut that are free here. It needs Update and Pub on the topic. */
 export const moveKeysIn = operation(245, {
   needs: ({ topic }: Value<typeof keysInRequest>) => [onTopic(topic, 'Update'), onTopic(topic, 'Pub')],
   answeredBy: 'currentLeader',

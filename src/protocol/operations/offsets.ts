@@ -25,6 +25,7 @@ const commitRequest = map({
   /** An offset below the stored one replaces it, as RocketMQ's classic clients expect. */
   rewinds: optional(bool),
 });
+/** It needs Sub on the group, and Sub or Update on each topic. */
 export const offsetCommit = operation(12, {
   needs: ({ group, offsets }: Value<typeof commitRequest>) => needsOfOffsets(group, offsets),
   answeredBy: 'leader',

@@ -26,8 +26,8 @@ export type TopicShare = Value<typeof place>;
 export const topicRouteFields = {
   topic: name,
   /**
-   * Incarnation of the topic (`TopicRecord.incarnation`). Entries of the log have another id, which belongs to the
-   * broker group.
+   * Incarnation of the topic, which distinguishes it from deleted topics of the same name. Entries of the log have
+   * another id, which belongs to the broker group.
    */
   topicId: u53,
   version: u53,
@@ -36,10 +36,13 @@ export const topicRouteFields = {
   messageType: oneOf('normal', 'fifo'),
   /**
    * Configured queues of each broker group, without drained groups. Messages with a key are assigned to a queue by a
-   * hash over them.
+   * hash over them. Sorted by `brokerName`.
    */
   placement: list(place),
-  /** Number of priorities, which is that of the queues in each broker group. Missing: none. */
+  /**
+   * Number of priorities, which is that of the queues in each broker group. Missing: none. Queue n has priority n, and
+   * a pop of any queue takes the highest. A topicPut without the field keeps the priorities.
+   */
   priorities: optional(int(MIN_PRIORITIES, MAX_PRIORITIES)),
 };
 const topicRoute = map(topicRouteFields);
@@ -47,6 +50,10 @@ export type TopicRoute = Value<typeof topicRoute>;
 
 const refusedTopic = map({ topic: name, reason: text });
 
+/**
+ * A push has only the records that have changed. For a broker group the higher term wins, and within a term a known
+ * leader. For a topic the higher version wins.
+ */
 export const routeResponse = map({
   brokers: list(brokerRoute),
   topics: list(topicRoute),
@@ -62,7 +69,8 @@ export type RouteResponse = Value<typeof routeResponse>;
 
 /**
  * Returns the brokers, and the routes of the named topics; an empty list requests only the brokers. When one of these
- * records changes, the new one is pushed to the connection.
+ * records changes, the new one is pushed to the connection. A leader that has not applied its log since its start
+ * answers NOT_READY instead of leaving a topic out.
  */
 export const route = operation(4, {
   needs: 'login',

@@ -36,6 +36,7 @@ const scheduleTiming = map({
   everyMs: optional(int(MIN_SCHEDULE_INTERVAL_MS, MAX_SCHEDULE_INTERVAL_MS)),
   startAtMs: optional(time),
   endAtMs: optional(time),
+  /** For occurrences that were due while the broker group could not store messages; see `MissedPolicy`. */
   missed: oneOf(...MISSED_POLICIES),
   /** A group. */
   skipIfUnfinishedIn: optional(name),
@@ -65,7 +66,9 @@ export type StoredRun = Value<typeof storedRun>;
 const progressFields = {
   isPaused: bool,
   lastDueMs: u53,
+  /** 0: none. */
   nextDueMs: u53,
+  /** Extra runs that are not stored yet. */
   waitingRuns: int(0, MAX_WAITING_RUNS),
   /** The extra runs since the last occurrence, if any. */
   recentRuns: optional(list(storedRun)),
@@ -75,7 +78,7 @@ const listedSchedule = map({
   topic: name,
   name,
   timing: scheduleTiming,
-  /** Only for users who may send to the topic. */
+  /** Only for users with Pub on the topic, unless an entry that is more specific than its wildcard denies them Sub. */
   message: optional(messageTemplate),
   ...progressFields,
   /** Stopped by scheduleStop. */
@@ -105,7 +108,7 @@ export const scheduleSet = operation(190, {
     timing: scheduleTiming,
     message: messageTemplate,
     moved: optional(map(progressFields)),
-    /** Of the record that chose this broker group. A newer one refuses a new schedule. */
+    /** Of the record that chose this broker group. A newer record refuses a new schedule with TOPIC_CONFLICT. */
     topicVersion: optional(u53),
   }),
 });
@@ -117,7 +120,10 @@ export const scheduleResume = operation(192, { ...change, request: map(named) })
 /** Asks for one extra message. */
 export const scheduleRun = operation(193, { ...change, request: map(named) });
 
-/** The first step of a move to another broker group: the schedule stores nothing more here, and refuses changes. */
+/**
+ * The first step of a move to another broker group: the schedule stores nothing more here, and refuses changes.
+ * scheduleSet with `moved` and scheduleRemove with `isMoved` follow.
+ */
 export const scheduleStop = operation(194, { ...change, request: map(named) });
 
 /** `isMoved`: the last step of a move, which removes only a stopped schedule. */
@@ -137,7 +143,7 @@ export const scheduleList = operation(196, {
     isBrief: optional(bool),
     /** Only schedules that are overdue by at least this. */
     minOverdueMs: optional(u53),
-    /** For one schedule: the broker group answers only when it has this version of the topic, or a newer one. */
+    /** For one schedule: the answer is NOT_READY while the broker group has an older version of the topic. */
     topicVersion: optional(u53),
   }),
   response: map({ schedules: list(listedSchedule), hasMore: bool }),

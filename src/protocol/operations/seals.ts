@@ -13,7 +13,8 @@ export type SealPurpose = Value<typeof sealPurpose>;
 
 /**
  * The broker group refuses keyed batches until it has the topic's next record. TOPIC_CONFLICT: it has another one than
- * that named, or is sealed for another purpose.
+ * that named, or is sealed for another purpose. `version` is that of the present record. The answer waits up to 1 s for
+ * open transactions.
  */
 export const topicSeal = operation(216, {
   needs: { topic: 'Update' },

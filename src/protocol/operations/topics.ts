@@ -85,7 +85,8 @@ export const topicList = operation(33, {
 
 /**
  * The complete cluster-wide record of a topic, sent to the leader of each group that has queues of it or loses them. A
- * lower or equal version of the same incarnation counts as done; another incarnation causes TOPIC_CONFLICT.
+ * lower or equal version of the same incarnation counts as done; another incarnation causes TOPIC_CONFLICT. So does a
+ * record that omits open queues of this group that have messages: close them first.
  */
 export const topicPut = operation(38, {
   needs: 'handler',
@@ -103,7 +104,8 @@ export const topicPut = operation(38, {
      */
     known: optional(bool),
     /**
-     * The id of another topic of this name, whose queues in this group become part of this one.
+     * The id of another topic of this name, whose queues in this group become part of this one. It needs Update and
+     * Delete.
      */
     replaces: optional(u53),
   }),

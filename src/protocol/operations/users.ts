@@ -12,12 +12,12 @@ const listedUser = map({
   passwords: int(0, MAX_PASSWORDS),
   /** Whether RocketMQ's clients can log in with one of them. */
   rocketmqClients: bool,
-  /** Of the whole record, with its keys (access/user-versions.ts). Groups with equal hashes have the same record. */
+  /** SHA-256 of the whole record, with its keys (access/user-versions.ts). Groups with equal hashes have the same record. */
   hash,
 });
 export type ListedUser = Value<typeof listedUser>;
 
-/** Stores the next version of a user in one broker group. */
+/** Stores the next version of a user in one broker group. The version must be higher than the stored one. */
 export const userPut = operation(125, {
   needs: 'super',
   answeredBy: 'leader',

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { withLimitsTable } from '../../../src/cli/reference/reference-limits.ts';
 import { referencePages } from '../../../src/cli/reference/reference-pages.ts';
+import { protocolReference } from '../../../src/cli/reference/reference-protocol.ts';
 
 const pages = await referencePages();
 
@@ -10,6 +11,20 @@ describe('reference', () => {
   test.each(Object.keys(pages))('docs/reference/%s is what `npm run reference` writes', (name) => {
     const checkedIn = readFileSync(join(import.meta.dirname, '../../../docs/reference', name), 'utf8');
     expect(checkedIn).toBe(pages[name]);
+  });
+});
+
+describe('docs/internals/protocol-operations.md', () => {
+  const page = protocolReference();
+
+  test('is what `npm run reference` writes', () => {
+    expect(readFileSync(join(import.meta.dirname, '../../../docs/internals/protocol-operations.md'), 'utf8')).toBe(
+      page,
+    );
+  });
+
+  test('describes each schema, also one that is written as code', () => {
+    expect(page).not.toMatch(/` undefined|\[undefined/);
   });
 });
 

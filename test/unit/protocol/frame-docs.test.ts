@@ -15,6 +15,7 @@ import { REQUESTS } from '../../tools/support/protocol/samples.ts';
 
 const OPERATIONS = join(import.meta.dirname, '../../../src/protocol/operations');
 const page = readFileSync(join(import.meta.dirname, '../../../docs/internals/protocol.md'), 'utf8');
+const generated = readFileSync(join(import.meta.dirname, '../../../docs/internals/protocol-operations.md'), 'utf8');
 
 function example(name: string): Uint8Array {
   const hex = new RegExp(`<!-- ${name} -->\\n\`\`\`\\n([0-9a-f \\n]+)\`\`\``).exec(page)?.[1];
@@ -65,8 +66,8 @@ describe('docs/internals/protocol.md', () => {
   test('names every operation and push with its number', () => {
     const sentByBroker = new Set<string>(['response', 'push', 'sendAcks']);
     for (const [name, op] of Object.entries(Op))
-      if (!sentByBroker.has(name)) expect(page).toContain(`| ${op} | ${name} |`);
-    for (const [name, kind] of Object.entries(PushKind)) expect(page).toContain(`| ${kind} | ${name} |`);
+      if (!sentByBroker.has(name)) expect(generated).toContain(`### ${name} (${op})`);
+    for (const [name, kind] of Object.entries(PushKind)) expect(generated).toContain(`### Push ${name} (${kind})`);
   });
 
   test('names every field of every body', () => {
@@ -88,7 +89,9 @@ describe('docs/internals/protocol.md', () => {
       .filter((field) => !ofOperation.has(field));
     expect(fields).toEqual(expect.arrayContaining(['committedOffset', 'clientId', 'nextOffset', 'sizeBytes']));
     // Those of a send are on the wire as binary acks.
-    const unnamed = fields.filter((field) => field !== 'results' && !new RegExp(`\\b${field}\\b`).test(page));
+    const unnamed = fields.filter(
+      (field) => field !== 'results' && !new RegExp(`\\b${field}\\b`).test(page + generated),
+    );
     expect(unnamed).toEqual([]);
   });
 
