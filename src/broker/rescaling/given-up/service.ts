@@ -89,7 +89,12 @@ export class GivenUpService implements Deadline, Lifecycle {
     if (leadership.ready) deadlines.set(this, delayMs);
   }
 
-  /** The mark comes last, because the other groups stop their notes when they see it. */
+  /**
+   * Takes this broker group out of the cluster, after the leader of `peer` has said in a `givenUp` note that an
+   * operator has given it up. The last step marks the group as `removed`. The other leaders repeat their notes only
+   * until gossip shows them that mark. If it were written first and this leader then died, no note would make the next
+   * leader complete the other steps.
+   */
   async #leave(peer: string): Promise<void> {
     const { leadership, metrics, state } = this.#context;
     const { brokerName } = state;

@@ -21,19 +21,29 @@ import { OlderKeys } from './older-keys.ts';
 import { isClosedIn, resumeText } from './remains.ts';
 
 const CHECK = { everyMs: 1_000, topics: 64 } as const;
-/** A group that has announced the retry of a dead letter stores it well within this time. */
+/**
+ * A former home is asked for at least this long. It may have announced the retry of a dead letter, and would seem to
+ * have no keys until it has stored that retry.
+ */
 const MIN_STAY_MS = 5_000;
-/** A noted group that is not asked is forgotten after this time. A move closes it well before. */
+/**
+ * A former home that is missing from the topic's placement is not asked, and is forgotten after this time. If a move is
+ * about to add it, that happens well before.
+ */
 const MAX_OPEN_MS = 3_600_000;
-/** A parcel of this age is reported, and again at this interval. */
+/** A parcel that is still unconfirmed at this age is reported in the log, and again at this interval. */
 const STRANDED_MS = 60_000;
 
+/** A new message, and the message in another broker group that has its deduplication key. */
 export type Duplicate = readonly [msgId: string, holder: string];
 
 /**
- * After a topic's keys have moved, asks its other broker groups about keys and jobs: a closed one until it has none,
- * and an open one until those from before the change have ended (older-keys.ts). Ask there first, and look here
- * afterwards: keys and jobs travel this way, so none is missed in both places.
+ * A *former home* of a topic is another broker group that may still have deduplication keys and unfinished jobs which
+ * belong here since the topic has changed. The leader asks its former homes before it stores a message with a key.
+ *
+ * A closed broker group is asked until it has no keys and jobs left. An open one is asked until those from before the
+ * change have ended (`older-keys.ts`). The leader always asks there first, and looks into its own state afterwards.
+ * Keys and jobs travel in that direction, so one that moves in between is found in at least one place.
  */
 export class FormerHomes implements Lifecycle, Deadline {
   dueMs = 0;
@@ -41,7 +51,7 @@ export class FormerHomes implements Lifecycle, Deadline {
   readonly #parts: QuestionParts;
   readonly #olderKeys: OlderKeys;
   readonly #questions: HolderQuestions;
-  /** Topic ids that this round of checks has not reached. */
+  /** The former homes are checked in rounds, some topics each second. These topic ids are left in the present round. */
   #unchecked: number[] = [];
   #reportedMs = 0;
 
@@ -67,7 +77,7 @@ export class FormerHomes implements Lifecycle, Deadline {
     return [...new Set([...former, ...open])].filter((peer) => peer !== brokerName);
   }
 
-  /** For a broker group that is noted as a former home. */
+  /** A former home that has left the topic's placement has taken its keys with it, and cannot be asked. */
   #isAsked(topic: TopicState, peer: string): boolean {
     return placeOf(topic.placement, peer) !== undefined;
   }
@@ -112,8 +122,9 @@ export class FormerHomes implements Lifecycle, Deadline {
   }
 
   /**
-   * No step can remove a job there and store one here. So a replacing job waits until a delayed one has arrived. A job
-   * that is due stays there and goes on, like a running one.
+   * Refuses a batch of replacing jobs while a former home has a delayed job with one of their keys. No entry can remove
+   * a job in one broker group and store one in another, so the new job must wait until the old one has arrived. An old
+   * job that is already due is not replaced: it runs in the former home.
    * @throws LedgerError QUEUES_CLOSED, after which producers send again
    */
   async checkReplaceable(topic: TopicState, batch: Uint8Array): Promise<void> {
@@ -131,7 +142,8 @@ export class FormerHomes implements Lifecycle, Deadline {
   }
 
   async #ask(peer: string, question: Question): Promise<readonly (string | null)[]> {
-    // Only the checks of a former home find out that it answers again.
+    // A send does not wait for a former home that is known to be silent, because #check() notices its return. Other
+    // peers have no such check, so they are asked anyway.
     if (this.peersOf(question.topic).includes(peer)) this.#questions.checkAnswers(peer, question.topic);
     return (await this.#questions.ask(peer, question)).holders;
   }
@@ -153,7 +165,7 @@ export class FormerHomes implements Lifecycle, Deadline {
     this.afterApply();
   }
 
-  /** Its question also finds out that a silent group is back. */
+  /** Drops a former home that has nothing left. The question also shows when a silent broker group answers again. */
   async #check(topic: TopicState, brokerName: string, sinceMs: number): Promise<void> {
     const { commands, context } = this.#parts;
     const ageMs = context.replica.logTimeMs() - sinceMs;

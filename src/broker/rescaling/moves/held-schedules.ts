@@ -31,13 +31,16 @@ export function awaitedHomeOf(state: BrokerStateMachine, topic: TopicState, row:
   return home === state.brokerName ? undefined : home;
 }
 
-/** Under a seal, too: the next record may enter the log between the choice of a queue and the message. */
+/**
+ * Whether a schedule must store no message now, because its key may belong to another queue. That includes the time of
+ * a seal: the topic's next record could enter the log between the choice of a queue and the message.
+ */
 export function waitsForKey(state: BrokerStateMachine, topic: TopicState, row: ScheduleRow): boolean {
   if (state.seals.sealing.has(topic.id)) return orderingKeyOf(row) !== undefined;
   return awaitedHomeOf(state, topic, row) !== undefined;
 }
 
-/** Includes those that an interrupted command has stopped. */
+/** Whether a schedule must still follow its key. A schedule that an interrupted command has stopped counts, too. */
 export function hasSchedulesToMove(state: BrokerStateMachine, topic: TopicState): boolean {
   if (isClosedIn(topic, state.brokerName)) return false;
   return keyedSchedulesOf(state, topic).some((row) => row.isMoving || awaitedHomeOf(state, topic, row) !== undefined);

@@ -1,8 +1,12 @@
 /**
- * A hold postpones two kinds of delayed messages.
- * - One whose ordering key has another queue. In its old queue, it would run beside the later ones of its key.
- * - A *successor*: it has a delay level, and waits in the new queue of its key. It would overtake the earlier ones of its
- *   level. When those have arrived from all broker groups, a last walk releases the successors.
+ * While a topic has a hold (`state/key-moves.ts`), the leader postpones two kinds of delayed messages when they are
+ * due:
+ *
+ *  - A message whose ordering key now has another queue. In the old queue, it would run beside the later messages of
+ *    its key. It waits for a parcel.
+ *  - A *successor*: a message with a delay level that is already in the new queue of its key. It would overtake earlier
+ *    messages of its key and level that are still on their way. When those have arrived from all broker groups, a last
+ *    walk *releases* the successors: it gives them new timers, behind the messages that have arrived.
  */
 import { LedgerError } from '../../../protocol/errors.ts';
 import type { TopicState } from '../../admin/topics/state/topics.ts';
@@ -16,9 +20,9 @@ import { resumeText } from './remains.ts';
 import { batchesOf, type WaitingBatch } from './waiting-batch.ts';
 
 /**
- * Bounds of the time until the next look at a held timer. Each look appends a reference to the log, so the time doubles.
- * No message is late because of it: a parcel has the due time that was asked for. Lookups search only the next bucket
- * for a postponed timer.
+ * Bounds of the time by which a held timer is postponed. Each postponement appends a reference to the log, so the time
+ * doubles. That makes no message late, because a parcel gives it the due time that its sender asked for. The upper
+ * bound is needed because lookups search for a postponed timer only up to the next bucket of the wheel.
  */
 const FIRST_LOOK_MS = 1_000;
 const LONGEST_LOOK_MS = BUCKET_MS;
@@ -35,7 +39,8 @@ export function isHeld(batch: WaitingBatch, queues: KeyQueues, waits = mustWait)
 }
 
 /**
- * A sealed topic may get its hold before the entry that runs the job.
+ * Refuses to deliver a delayed job early if it may be in the wrong queue. That includes a sealed topic, whose hold may
+ * begin before the entry that delivers the job is applied.
  * @throws LedgerError BUSY, which clients retry
  */
 export function checkMayRunEarly(state: BrokerStateMachine, topic: TopicState, batch: WaitingBatch): void {
@@ -47,7 +52,8 @@ export function checkMayRunEarly(state: BrokerStateMachine, topic: TopicState, b
 }
 
 /**
- * The messages of a held batch that need not wait are delivered, or later ones of their keys would overtake them.
+ * Decides which of the due timers a hold postpones. If only some messages of a batch must wait, the others are
+ * delivered now, or later messages of their keys would overtake them.
  * @returns for each due timer, how it waits for its parcel; undefined: it can be delivered
  * @throws as WaitingReferences.entriesOf()
  */

@@ -14,7 +14,7 @@ const SUBJECTS = ['job', 'window', 'finished', 'started', 'delayed'] as const;
 const NO_HOLDER = '0'.repeat(32);
 /** The waits for an answer, after each of which the question is sent again. */
 const WAITS_MS = [50, 150, 300, 500] as const;
-/** Further questions get no answer until they are repeated. */
+/** Questions that a leader works on at a time. It ignores further ones, which their senders then repeat. */
 const MAX_ANSWERING = 4_096;
 
 export interface Question {
@@ -30,7 +30,7 @@ export interface Question {
 export interface Holders {
   /** For each key the job that has it, and for each job its own id while it is unfinished; else null. */
   readonly holders: readonly (string | null)[];
-  /** It need not be asked about the topic any more. */
+  /** The answering broker group has no keys or jobs of the topic left, so it need not be asked again. */
   readonly isVacated: boolean;
 }
 
@@ -46,14 +46,18 @@ export const digestText = ({ buffer }: Uint32Array): string => Buffer.from(buffe
 const digestFrom = (text: string): Uint32Array => new Uint32Array(Uint8Array.from(Buffer.from(text, 'hex')).buffer);
 
 /**
- * Both sides of the questions between leaders about keys and jobs. An answer decides about a send, so it is never older
- * than its question.
+ * Sends and answers the datagrams in which one leader asks another which job *holds* a deduplication key, or whether a
+ * job has ended. An answer decides whether a send is a duplicate. So it is never cached, and the answering leader first
+ * passes a read barrier.
  */
 export class HolderQuestions {
   readonly #parts: QuestionParts;
   readonly #olderKeys: OlderKeys;
+  /**
+   * The questions that await their answers, by index and serial. ask() adds an entry, and removes it when it returns.
+   */
   readonly #open = new Map<string, (answer: LeaderNote<'holders'>) => void>();
-  /** The broker groups and topics whose last question got no answer. */
+  /** By topic, the broker groups that did not answer the last question. The next answer removes a group. */
   readonly #silent = new WeakMap<TopicState, Set<string>>();
   #serial = 0;
   #answering = 0;
@@ -83,7 +87,8 @@ export class HolderQuestions {
   /** @throws LedgerError QUEUES_CLOSED, after which producers send again */
   async ask(peer: string, { topic, group, subject, ids, isRetry = false }: Question): Promise<Holders> {
     const { context, leaderNotes } = this.#parts;
-    // Each leader has applied an entry of its own, so no answer to an earlier one has this index.
+    // Index and serial identify the question. Each leader applies an entry of its own before it serves, so a late
+    // answer to an earlier leader has another index.
     const index = context.state.appliedIndex;
     const serial = ++this.#serial;
     const { promise, resolve } = Promise.withResolvers<LeaderNote<'holders'>>();
@@ -124,7 +129,8 @@ export class HolderQuestions {
     const topic = state.topics.named(question.topic);
     if (topic === undefined) return;
 
-    // A group that has not heard of the move yet may still take the key.
+    // This broker group has not heard of the change yet, and may still take the key after its answer. So it stays
+    // silent, and the question is repeated.
     if (topic.version < question.version && !isClosedIn(topic, state.brokerName)) return;
     if (question.isRetry === 1)
       await commands.commit({

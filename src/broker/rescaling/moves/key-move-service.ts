@@ -13,9 +13,9 @@ import { KeyQueues } from './key-queues.ts';
 import { isClosedIn } from './remains.ts';
 
 /**
- * Lets late messages follow their keys. It starts and ends the holds (`state/key-moves.ts`) under which delayed messages
- * wait for their parcels (`held-timers.ts`), and schedules for their move (`held-schedules.ts`). It also names the queue
- * for the retry of a dead letter.
+ * Starts and ends the *holds* of topics (`state/key-moves.ts`), as the command that changes a topic asks. During a
+ * hold, delayed messages wait for their parcels (`held-timers.ts`), and schedules for their move (`held-schedules.ts`).
+ * This service also tells a client the present queue of a dead letter's ordering key.
  */
 export class KeyMoveService {
   readonly #context: BrokerContext;
@@ -51,7 +51,8 @@ export class KeyMoveService {
     const keyLayout = keyLayoutOf(topic.placement);
     if (hold === undefined && !isClosedIn(topic, brokerName)) return { keyLayout };
 
-    // The hold is read first: a change or a message that comes later renews it.
+    // The hold was read before the count below. If a change or a message arrives during the count, it renews the hold,
+    // and a `moveSettle` with this answer has no effect.
     const openGroups = openPlaces(topic.placement).map((place) => place.brokerName);
     const mayExist = await this.#mayHaveDelayed(topic);
     const hasSchedules = hasSchedulesToMove(this.#context.state, topic);
@@ -63,14 +64,18 @@ export class KeyMoveService {
 
   async settle(session: Session, request: RequestBody<'moveSettle'>): Promise<void> {
     const topic = this.#topicOf(request);
-    // A user who cannot read the schedules has not seen their keys. Any other moves them in the next round.
+    // Schedules must still move, so the hold stays. A user who may read them moves them in the command's next round.
+    // Any other user has not seen their keys, and is refused.
     if (hasSchedulesToMove(this.#context.state, topic)) return this.#checkMayCarry(session, 'moveSettle', topic);
 
     const asOf = await this.#releasedIndexOf(topic);
     await this.#commands.commit({ type: 'keyMoveSettle', topicId: topic.id, index: request.hold, asOf });
   }
 
-  /** The last entry at which no postponed successor has waited, as far as this leader knows. */
+  /**
+   * The index of the last entry at which, as far as this leader knows, no postponed successor was waiting. Apply does
+   * not end the hold if a later entry has postponed a timer.
+   */
   async #releasedIndexOf(topic: TopicState): Promise<number> {
     const { appliedIndex, brokerName, keyMoves } = this.#context.state;
     const isOpen = openPlaces(topic.placement).some((place) => place.brokerName === brokerName);

@@ -22,7 +22,10 @@ export function placingKeyOf(batch: Uint8Array, i: number): PlacingKey | undefin
   return dedupKey === null ? undefined : { dedupKey: Buffer.from(dedupKey).toString() };
 }
 
-/** The queues that producers give the keys of a topic, now and before its changes. Use it for one step only. */
+/**
+ * Computes the queue that producers choose for a key, by the topic's present layout and by its former ones. It copies
+ * the layouts, so do not keep it across a change of the topic.
+ */
 export class KeyQueues {
   /** When the topic's hold began, or was last renewed; 0 if it has none. */
   readonly heldSinceMs: number;
@@ -54,8 +57,8 @@ export class KeyQueues {
   }
 
   /**
-   * Whether the default selector has ever given the key this queue. Stored messages of clients before 0.8.0 have no mark
-   * for other selectors, so this is all that tells them apart.
+   * Whether the default selector has given the key this queue in any former layout. If not, the sender has chosen the
+   * queue itself, and the message must stay. Newer clients mark such messages, but those before 0.8.0 did not.
    */
   wasHere(key: PlacingKey, queueId: number): boolean {
     return this.#former.some((queues) => this.#isHere(this.#queueIn(queues, key, queueId), queueId));

@@ -1,10 +1,16 @@
 import type { TopicState } from '../../admin/topics/state/topics.ts';
 import type { BrokerContext } from '../../context.ts';
 
-/** A look at the keys of jobs reads all their rows. The retry of a dead letter is stored well within this time, too. */
+/**
+ * The pause between two checks of a topic, each of which reads the rows of all job keys. It is also long enough for the
+ * announced retry of a dead letter to be stored.
+ */
 const PAUSE_MS = 5_000;
 
-/** The keys that a topic has had since one of its versions. */
+/**
+ * What the leader has noted about one topic. It is made at the first question, and again when the topic's version
+ * changes.
+ */
 interface Watch {
   readonly version: number;
   /** The last log times at which keys of each kind become free. */
@@ -14,10 +20,12 @@ interface Watch {
 }
 
 /**
- * Tells when an open broker group has no deduplication key left that belongs to another group since keys have moved.
+ * Tells when an open broker group has no deduplication key left that a change of the topic has assigned to another
+ * group.
  *
- * It has only the digests of keys, and cannot tell where they belong. So the leader notes when the last of its present
- * keys ends, and waits for all keys that end no later. A new leader begins again, which only prolongs the questions.
+ * The state has only the digests of keys, so it cannot tell which keys those are. Instead, the leader notes the time at
+ * which the last of its present keys ends, and waits for all keys that end no later. A new leader begins again, so the
+ * other groups only ask for longer.
  */
 export class OlderKeys {
   readonly #context: BrokerContext;

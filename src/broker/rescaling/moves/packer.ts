@@ -36,7 +36,10 @@ export class Packer {
   readonly #queues: KeyQueues;
   /** Jobs that are due later stay, because their addressee would refuse them. */
   readonly #lastDueMs: number;
-  /** After a further change, the earlier messages of a key may come from a third broker group. */
+  /**
+   * Whether jobs with a delay level must arrive as successors. After a second change under one hold, earlier messages
+   * of their keys may still come from a third broker group.
+   */
   readonly #marksSuccessors: boolean;
   readonly #ids = new Set<string>();
   #sizeBytes = 0;
@@ -59,7 +62,8 @@ export class Packer {
    * @throws LedgerError TOO_MANY if a held message cannot leave now
    */
   async fill(walk: Walk): Promise<boolean> {
-    // A timer that was postponed or relocated before this line has a successor, which the scan finds.
+    // A timer that was postponed or relocated since the last request has been replaced by a newer one, which the scan
+    // finds.
     walk.timers = walk.timers.filter((timer) => this.#waits(timer));
     const hasSeenAll = await this.#scan(walk);
     walk.sort();
@@ -98,7 +102,10 @@ export class Packer {
     return true;
   }
 
-  /** Saves reading the batch. A timer that was never postponed has the due time of its messages, unless that is over. */
+  /**
+   * A cheap test that saves reading the batch: false if the timer is of no use to this walk. A timer that was never
+   * postponed or relocated has the due time of its messages, unless that was already over when they were stored.
+   */
   #isCandidate({ reference, messages, dueMs, timerPosition }: PendingTimer, walk: Walk): boolean {
     if (reference.topicId !== this.#topic.id || reference.attempts > 0 || messages <= 0) return false;
 
@@ -173,7 +180,11 @@ export class Packer {
     return isLaterReference && batch.askedDueMs <= replica.logTimeMs();
   }
 
-  /** @param wasHeld a message that stays needs a new timer, too: it could not be split off, or its key has come back */
+  /**
+   * Whether message `i` belongs into a parcel for `request.to`.
+   * @param wasHeld the hold has postponed its timer. Then even a message that stays in its queue needs a parcel, which
+   * gives it back its due time: it could not be split off its batch, or its key has come back
+   */
   #isForAddressee(batch: WaitingBatch, i: number, wasHeld: boolean): boolean {
     const { brokerName } = this.#context.state;
     const { to, purpose } = this.#request;
@@ -199,7 +210,10 @@ export class Packer {
     return `${this.#topic.name} has used up its share of cancelled and moved messages in broker group ${brokerName}`;
   }
 
-  /** The walk must not pass a held message, because the hold ends with the walk. */
+  /**
+   * Whether the walk leaves these jobs behind, because their batch cannot be split or an obstacle stops them. It never
+   * leaves a held message behind an obstacle: the hold ends with the walk, and the message would enter the wrong queue.
+   */
   #stays(timer: PendingTimer, batch: WaitingBatch): boolean {
     if (this.#obstacle(timer) === null) return batch.open() === null;
     return !this.#context.state.keyMoves.holds.has(this.#topic.id) || !isHeld(batch, this.#queues);

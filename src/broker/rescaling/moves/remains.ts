@@ -9,13 +9,22 @@ import type { BrokerStateMachine } from '../../state/state-machine.ts';
 import { groupQueue } from '../../streams/groups/describe.ts';
 import type { GroupState } from '../../streams/groups/state/groups.ts';
 
-/** A running command delivers a parcel within this time, also across an election. */
+/**
+ * A running command delivers a parcel within this time, also across an election. An older parcel counts as stranded.
+ */
 const IN_TRANSIT_MS = 10_000;
-/** A running command asks for the next parcel within this time, even after it has moved many schedules. */
+/**
+ * A running command asks for the next parcel within this time, even after it has moved many schedules. A hold without a
+ * request for longer counts as stranded.
+ */
 const IDLE_HOLD_MS = 60_000;
-/** Longer than a walk over all jobs of a queue. */
+/**
+ * For this long after a parcel, a client that removes all delayed jobs is told to look in the other broker groups, too.
+ * It is longer than such a removal takes.
+ */
 const RECENT_MS = 3_600_000;
 
+/** Whether the topic's queues in that broker group can still be read, but take no sends. */
 export const isClosedIn = ({ placement }: TopicState, brokerName: string): boolean =>
   placement.some((place) => place.brokerName === brokerName && place.perm === Perm.read);
 
@@ -63,7 +72,10 @@ export function strandedMoves(state: BrokerStateMachine, logTimeMs: number): Str
   return stranded;
 }
 
-/** `topic move` would take a spread topic out of its other broker groups, so it is only for a queue that has moved. */
+/**
+ * The command that completes an interrupted change. `topic move` would take a spread topic out of its other broker
+ * groups, so it is named only for a job queue that has moved to a single one.
+ */
 function resumeCommand(state: BrokerStateMachine, topic: TopicState): string {
   const [home, ...others] = laterHomes(state, topic);
   if (home === undefined || others.length > 0) return `ledgermq topic update ${topic.name}`;

@@ -31,7 +31,10 @@ const MAX_COUNT_MS = 1_000;
 const MAX_NAMED_TOPICS = 16;
 /** The jobs of a parcel get their log times within this time. */
 const STORE_MS = 1_000;
-/** Time for the last parcel of a release, and for the end of the hold. A level stands still for no longer. */
+/**
+ * When a walk has taken the last successor (`held-timers.ts`), the command needs a moment to store that parcel and to
+ * end the hold. For this long, a delay level stops at a further successor instead of postponing it.
+ */
 const SETTLE_MS = 2_000;
 
 interface Parts {
@@ -46,12 +49,39 @@ type Walked = Omit<ResponseBody<'moveJobsOut'>, 'parcel'>;
 /**
  * # The move of a job queue
  *
- * A command moves delayed jobs and keys from a broker group whose queues are closed to the open one. This service
- * answers it at both ends; docs/internals/decisions/0045 has the steps. The new group's leader (`former-homes.ts`) asks
- * for the jobs that stay behind (`remains.ts`).
+ * When a job queue moves to another broker group, its due jobs are finished where they are. Its delayed jobs and its
+ * deduplication keys must follow. Brokers have no login at each other, so a *command* such as `topic move` carries
+ * them, and this service answers it at both ends. docs/internals/decisions/0045 has the reasons, and the result of a
+ * failure after each step.
  *
- * The same parcels bring delayed messages to their keys' queues after any other change of a topic, also within one
- * broker group. `key-move-service.ts` holds those messages back meanwhile.
+ * ## One delayed job and one key
+ *
+ * At 12:00, the job queue `mail` moves from broker group A to B. In A, job J has the ordering key `user-7` and is due
+ * at 13:00. Job K waits at offset 40, and keeps the deduplication key `user-9` until it has finished.
+ *
+ *  1. Prepare. The command (`client/admin/topics/queue-moves.ts`) gives B closed queues of `mail`, and sends
+ *     `moveExpect`. B records A as a *former home* of the topic (`state/moves.ts`).
+ *  2. Switch. The command *arms* the topic (`key-move-service.ts`), seals it (`../seals/service.ts`), and writes the
+ *     record that closes A and opens B. In an armed topic, that record starts a *hold* (`state/key-moves.ts`). If J
+ *     became due now, A would postpone it (`held-timers.ts`), because it would run beside the newer jobs of `user-7` in
+ *     B.
+ *  3. Pack. The command sends `moveJobsOut` to A. Its leader *walks* over its timers, sorts them by due time
+ *     (`walks.ts`), and reads their jobs (`packer.ts`). The entry `parcelPack` ends J's timer, and keeps J in A's state
+ *     as *parcel* 1. The answer has that parcel.
+ *  4. Store. The command sends the parcel to B, with `moveJobsIn`. B logs `parcelAnnounce` with J's id, and then J as a
+ *     batch that is due at 13:00 (`state/moved-batch.ts`). Apply stores a moved job only while its id is announced and
+ *     not stored yet.
+ *  5. Confirm. The next `moveJobsOut` names parcel 1 as stored, and A forgets it. Had the command died before, a
+ *     repetition would get parcel 1 again, and B would not store J twice. When no timer is left, `moveSettle` ends A's
+ *     hold.
+ *  6. Ask. At 12:05, a producer sends B a job with the deduplication key `user-9`. B's leader first asks A's leader
+ *     (`former-homes.ts`, `holder-questions.ts`), which names K. B logs that answer before the batch, so apply drops
+ *     the job as a duplicate. B stops asking when A has no keys and no unfinished jobs left (`remains.ts`).
+ *
+ * ## Other changes of a topic
+ *
+ * Any change that gives keys other queues uses steps 2 to 5 for its delayed messages, also within one broker group.
+ * Keys that only have a window are copied by `moveKeysOut` and `moveKeysIn` when a job queue moves.
  */
 export class MoveService {
   readonly #parts: Parts;
@@ -125,7 +155,8 @@ export class MoveService {
     const walk = this.#walks.resume(topic.id, request);
     let hasMore = await packer.fill(walk);
 
-    // Under steady traffic, a level would always have postponed a further successor before the hold can end.
+    // Each postponed successor keeps the hold from ending, and under steady traffic there would always be a new one. So
+    // the delay levels pause for a moment.
     const released = packer.isRelease ? hold : undefined;
     if (released !== undefined && !hasMore) released.pausedUntilMs = context.replica.logTimeMs() + SETTLE_MS;
 
@@ -134,7 +165,8 @@ export class MoveService {
       this.#checkSpace();
       await commands.commit({ type: 'parcelPack', topicId: topic.id, to, above, jobs }, references);
 
-      // A timer that apply has left out may have been postponed, or moved within the log.
+      // Apply leaves a job out if its timer was postponed or relocated since the scan. The job then waits at a newer
+      // timer, so the walk must go on.
       hasMore ||= context.state.moves.parcels.get(topic.id)?.jobs.length !== jobs.length;
     }
 
@@ -172,7 +204,8 @@ export class MoveService {
       jobs.filter(({ msgId }) => awaited.has(msgId)),
     );
 
-    // A second announcement changes nothing, and is applied after the batches.
+    // This second announcement changes nothing. It is applied after the batches, so its commit tells that they are
+    // applied, too.
     await commands.commit({ ...announcement, ids: [] });
     const { size } = context.state.moves.awaited(topic.id, from, number);
     if (size === 0) return;
@@ -185,9 +218,12 @@ export class MoveService {
   }
 
   /**
-   * A job joins the later ones of its key. Other jobs keep the number of their queue, which may be their priority. If
-   * another change has overtaken the parcel, the key may be in a third broker group: its job then waits under a hold.
-   * So it does in a sealed topic, whose next record may already be in the log before the job.
+   * Proposes the jobs of a parcel. A job with an ordering key goes to the present queue of that key. Other jobs keep
+   * the number of their queue, which may be their priority.
+   *
+   * If the topic has changed again since the parcel was packed, the key may belong to a third broker group. The job is
+   * then stored under a hold, so that it waits for a further parcel. The same applies while the topic is sealed,
+   * because its next record may enter the log before the job.
    */
   #store(topic: TopicState, jobs: readonly ArrivingJob[]): void {
     const { context } = this.#parts;
@@ -201,10 +237,12 @@ export class MoveService {
       const key = placingKeyOf(batch, 0);
       const queue = (key && queues.otherQueue(key, ownId)) ?? { brokerName, queueId: ownId };
       const mayBeMisplaced = isSealed || queue.brokerName !== brokerName;
-      // Without a timer, it would enter its queue before an earlier job of its key whose timer has just become due.
+      // An overdue job normally enters its queue at once. It would then overtake an earlier job of its key whose timer
+      // has just become due, so it must get a timer, too.
       const mayOvertake = key !== undefined && 'orderingKeyHash' in key && deliverAtOf(batch) <= soonMs;
 
-      // The first hold keeps the job from being delivered. The second outdates a walk that has ended before the job.
+      // The hold before the job keeps it from being delivered. The second command renews the hold, so that a walk which
+      // ended before the job was stored cannot end it.
       if (mayBeMisplaced) this.#propose({ type: 'keyMoveHold', topicId: topic.id });
       if (mayBeMisplaced || mayOvertake || needsHold(context, batch)) this.#propose({ type: 'timerHold' });
       const index = proposeGuarded(context.replica, topic.id, queue.queueId % topic.queues.length, batch);
@@ -219,8 +257,8 @@ export class MoveService {
   }
 
   /**
-   * Runs before each parcel is packed. Once it is packed, its jobs have no timers, so none of these conditions is a
-   * reason to refuse them.
+   * The command asks the receiver this before it has the next parcel packed. The jobs of a packed parcel have no timer
+   * anywhere, so the receiver must take them even if one of these conditions has failed since.
    */
   #checkTakesParcel(topic: TopicState): void {
     const { brokerName, jobKeys } = this.#parts.context.state;

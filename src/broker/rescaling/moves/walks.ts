@@ -1,10 +1,10 @@
 /**
- * Parcels take the delayed messages in the order of their due times. So a message that has arrived cannot overtake one
- * that still waits here, however long the command pauses.
+ * A *walk* is one pass over all timers of a broker group, in which a command fetches the parcels for one receiver.
  *
- * The lists of timers are in log order, and a hold postpones timers by different times. So the leader sorts them once
- * for each walk, and keeps the result between its requests. That is only a cache: a walk that it does not know begins
- * again.
+ * Parcels take the delayed messages in the order of their due times. So a message that has arrived cannot overtake one
+ * that still waits here, however long the command pauses. The lists of timers are in log order, and a hold postpones
+ * timers by different times. So the leader sorts them once for each walk, and keeps the result between the walk's
+ * requests. That is only a cache: a walk that the leader does not know begins again.
  */
 import type { PackRequest, TimerCursor } from '../../../protocol/operations/moves.ts';
 import type { BrokerContext } from '../../context.ts';
@@ -32,9 +32,9 @@ const compare = (a: LeavingTimer, b: LeavingTimer): number =>
 export class Walk {
   readonly offsets: ReadOffsets = new Map();
   timers: LeavingTimer[] = [];
-  /** Jobs that were passed, and stay although they belong into a parcel. */
+  /** The number of jobs that belong into a parcel, but cannot leave. */
   left = 0;
-  /** The first timer for which there was no room. */
+  /** The earliest timer beyond MAX_SORTED_TIMERS. It and all later ones are left out until restart(). */
   #firstOmitted: LeavingTimer | null = null;
 
   get omitsAfterMs(): number {
@@ -79,7 +79,10 @@ const subjectOf = (topicId: number, { to, purpose, releases }: PackRequest): str
 /** Keeps the walks between their requests. */
 export class Walks {
   readonly #context: BrokerContext;
-  /** By the `unit` of their cursors, oldest first. */
+  /**
+   * By the `unit` of the cursor that the command has got, oldest first. An entry goes at the walk's next request, after
+   * IDLE_MS, or when there are too many.
+   */
   readonly #paused = new Map<number, PausedWalk>();
   #lastId = 0;
 

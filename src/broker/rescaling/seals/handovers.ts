@@ -4,7 +4,10 @@ import type { PopService } from '../../jobs/pop/service.ts';
 import { lenderOf } from '../loans/state.ts';
 import type { SealWaits } from './waits.ts';
 
-/** What a consumer group waits for here because its topics have grown or moved. */
+/**
+ * For the description of a consumer group: the seals, and the loans of its limits (`../loans/state.ts`), for which it
+ * waits in this broker group because its topics have changed.
+ */
 export function handoverWaits(
   { state }: BrokerContext,
   waits: SealWaits,

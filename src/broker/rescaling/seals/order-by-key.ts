@@ -1,9 +1,12 @@
 /**
- * With order by queue, a seal holds back all newer jobs. An older job whose `after` names a delayed job of its own topic
- * would then wait for ever, because that part arrives behind the seal. So such a group is served by key until it has
- * passed the seal. Each key keeps its order, and only the stragglers wait.
+ * Whether a group with order by queue is served by key for now.
  *
- * The leader with that job begins. It then knows its stragglers, and the other leaders follow when they hear of them.
+ * With order by queue, a seal keeps back all newer jobs. An older job whose `after` names a delayed job of its own
+ * topic would then wait for ever, because that job enters its queue behind the seal. So such a group is served by key
+ * until it has passed the seal. Each key keeps its order, and only the keys with unfinished jobs before the seal wait.
+ *
+ * The leader that has the waiting job switches first. It then reads the keys, and tells the other leaders which are
+ * unfinished (`waits.ts`). They switch when they get that note.
  */
 
 import type { TopicState } from '../../admin/topics/state/topics.ts';
@@ -11,7 +14,8 @@ import type { BrokerContext } from '../../context.ts';
 import type { Seal } from './state/seals.ts';
 
 export function isServedByKey({ pop, seals }: BrokerContext['state'], group: string, topic: TopicState): boolean {
-  // An earlier leader has looked behind the seal. A pop by queue would take those jobs, whatever their keys.
+  // An earlier leader has already moved the cursor past the seal, to read keys. A pop by queue would take the jobs that
+  // it has passed, whatever their keys, so this leader must go on by key.
   const hasLookedBehind = ({ ends }: Seal): boolean =>
     topic.queues.some(({ queueId }) => {
       const waiting = pop.queue(group, topic.id, queueId)?.waiting;

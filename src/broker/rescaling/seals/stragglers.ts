@@ -18,12 +18,13 @@ export function unfinishedQueues({ groups }: State, topic: TopicState, { ends }:
 }
 
 /**
- * The *stragglers* of a seal are the keys that still have unfinished messages before it, such as a retry that waits for
- * an hour. They only become fewer, so an outdated filter is safe to use.
+ * The ordering keys for which a consumer group still has unfinished messages before the seal in these queues, such as a
+ * retry that waits for an hour. They only become fewer, so an outdated filter is safe to use.
  *
- * Without an order, a job that waits for other jobs does not count: one of those may have its key, and stand behind the
- * seal. When it starts, its key can exceed a limit until the next filter.
- * @returns null if they are too many, or not all known: only pops that look at keys read them
+ * In a group without an order, a job that waits for other jobs does not count: one of those may have its key and lie
+ * behind the seal, and both would wait for ever. When that job starts, its key can exceed a limit until the next
+ * filter.
+ * @returns null if the keys are too many, or not all known. Leaders read keys only for order by key and for fairness
  */
 export function stragglersIn(
   { observations, state: { pop } }: BrokerContext,

@@ -22,29 +22,40 @@ import { endAt, type Seal } from './state/seals.ts';
 import { stragglersIn, unfinishedQueues } from './stragglers.ts';
 
 const CHECK_MS = 200;
-/** Finding the stragglers passes over all keys that wait. */
+/** The least time between two searches for unfinished keys, each of which passes over all keys that wait. */
 const STRAGGLERS_MS = 1_000;
 /**
- * The broker group that finishes last tells the others. So a repetition only makes up for a lost note or another
- * leader.
+ * The longest pause before a leader repeats that it has finished. It can be long, because the broker group that
+ * finishes last tells the others at once. A repetition only makes up for a lost note or a new leader.
  */
 const MAX_REPEAT_MS = 10_000;
-/** A larger burst could displace pings in the receiver's socket buffer. */
+/**
+ * Notes to other leaders in one check. A larger burst could displace gossip's pings in the receiver's socket buffer.
+ */
 const MAX_NOTES_PER_CHECK = 100;
 
 /** What this leader knows of one consumer group at one seal. */
 interface Wait {
-  /** The peers in which the group has finished, with their tokens at that time. */
+  /**
+   * The other broker groups that have reported that the consumer group has finished there, each with its fencing token
+   * at that time.
+   */
   readonly tokens: Map<string, number>;
-  /** What the other peers have last told. */
+  /** The last report of each other broker group that had not finished: its unfinished keys, and its fencing token. */
   readonly stragglers: Map<string, { readonly keys: KeyFilter; readonly token: number }>;
-  /** The stragglers here at the last look. */
+  /**
+   * The unfinished keys here at the previous search. If keys have a rate, this older filter is used, so that a key
+   * which has just finished waits for one more interval.
+   */
   seen: KeyFilter | null;
-  /** Monotonic. */
+  /** From when the consumer group counts as finished here. This and the next two times are monotonic. */
   finishedAtMs: number | null;
+  /** The time of the next search for unfinished keys. */
   stragglersAtMs: number;
+  /** When the leader next reports that it has finished. The pause, `repeatMs`, doubles each time. */
   tellAtMs: number;
   repeatMs: number;
+  /** A `sealsPass` is proposed and not applied yet. */
   isPassing: boolean;
 }
 
@@ -57,7 +68,7 @@ export class SealWaits implements Deadline, Lifecycle {
   readonly #notes: LeaderNotePort;
   readonly #wakePulls: (group: string) => void;
   #waits = new WeakMap<Seal, Map<string, Wait>>();
-  /** The members that handle a queue's messages side by side. */
+  /** The members whose heartbeats say that they handle a queue's messages side by side, and so need no order. */
   readonly #unordered = new WeakSet<MemberState>();
   #isChecking = false;
   #notesLeft = 0;
@@ -149,7 +160,10 @@ export class SealWaits implements Deadline, Lifecycle {
     return clock.monotonicMs() >= wait.finishedAtMs;
   }
 
-  /** A key that has just finished must wait for its rate. When a whole queue moves, the loan does that. */
+  /**
+   * How long a finished key must still wait before its next message starts elsewhere, to keep its rate. When a whole
+   * job queue moves, the loan of its limit (`../loans/state.ts`) ensures that instead.
+   */
   #restMs(topic: TopicState, { purpose }: Seal, group: string): number {
     return purpose === 'order' ? keyRatesUsedForMs(this.#context, group, topic) : 0;
   }
@@ -192,14 +206,21 @@ export class SealWaits implements Deadline, Lifecycle {
     if (all !== seal.stragglers.get(group)) this.#freeOthers(seal, group, all, this.#tokenAbove(token, seal));
   }
 
-  /** The fencing tokens rise first. */
+  /**
+   * Lets all keys pass that are not in the filter. The filter applies only once the entry that raises the fencing
+   * tokens is applied. Otherwise a key's newer message could get a lower token than its older one had in another broker
+   * group.
+   */
   #freeOthers(seal: Seal, group: string, stragglers: KeyFilter, token: number): void {
     this.#commands.propose(passing(group, [], token), (error) => {
       if (error === null) seal.stragglers.set(group, stragglers);
     });
   }
 
-  /** A removed broker group has taken its messages with it. */
+  /**
+   * The broker groups that have not reported their finish. One that has left the placement is not awaited: its messages
+   * are gone.
+   */
   #awaitedPeers({ placement }: TopicState, seal: Seal, group: string): string[] {
     const { tokens } = this.#waitOf(seal, group);
     return seal.peers.filter((peer) => !tokens.has(peer) && placeOf(placement, peer) !== undefined);

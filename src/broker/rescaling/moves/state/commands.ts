@@ -6,8 +6,8 @@ export type LeavingJob = readonly [level: number, dueMs: number, timerPosition: 
 
 export const MOVE_COMMANDS = {
   /**
-   * Ends the timers that still wait, and keeps their jobs as a parcel. The entry has a reference for each job. From level
-   * 14, a job stays if an earlier one of its ordering key does.
+   * Ends the timers of these jobs, as far as they still wait, and keeps the jobs as the topic's parcel. The entry has a
+   * reference for each job. From feature level 14 on, a job is left out if an earlier one of its ordering key is.
    */
   parcelPack: command(
     241,
@@ -15,12 +15,14 @@ export const MOVE_COMMANDS = {
     { topicId: number, to: text, above: number, jobs: field<readonly LeavingJob[]>() },
     { work: 'new' },
   ),
+  /** The receiver awaits the jobs with these ids, unless it has seen this parcel or a later one from that sender. */
   parcelAnnounce: command(242, LevelOf.queueMoves, {
     topicId: number,
     from: text,
     number,
     ids: field<readonly string[]>(),
   }),
+  /** The receiver has stored the parcel, so the sender forgets it and frees the keys of its jobs. */
   parcelConfirm: command(243, LevelOf.queueMoves, { topicId: number, number }),
   /** These broker groups may have keys and unfinished jobs of the topic. */
   formerHomesAdd: command(244, LevelOf.queueMoves, {

@@ -14,13 +14,16 @@ export type Layout = readonly TopicShare[];
 type PackedLayout = readonly (readonly [brokerName: string, queues: number])[];
 
 /**
- * While it lasts, the leader delivers no delayed message of the topic whose ordering key has another queue, and no
- * successor (`../held-timers.ts`).
+ * A *hold* lasts from a change that moves a topic's keys until its delayed messages have followed them. Meanwhile the
+ * leader delivers no delayed message whose ordering key has another queue, and no successor (`../held-timers.ts`).
  */
 export interface Hold {
-  /** The last entry since which a message may be in the wrong queue. Only a walk that began after it ends the hold. */
+  /**
+   * The index of the entry that has started or last renewed the hold. `moveSettle` must name it, which proves that the
+   * command's walk began after that entry.
+   */
   readonly index: number;
-  /** The log's end when the hold began. The timers that it has postponed lie behind it. */
+  /** The log's end when the hold began. A timer that the hold has postponed has a higher position. */
   readonly position: number;
   readonly sinceMs: number;
   /** The number of changes that have moved keys since it began. */
@@ -29,9 +32,9 @@ export interface Hold {
   postponedIndex: number;
   /** When a command last asked this leader for a parcel. This and the next fields are not part of the state. */
   walkedMs?: number;
-  /** Parcels have taken all successors that waited at this entry. */
+  /** The index of an entry up to which this leader has packed all postponed successors. */
   releasedIndex?: number;
-  /** Until this log time, a level stops at a held message, and does not postpone it. */
+  /** Until this log time, a delay level stops at a held message instead of postponing it, so that the hold can end. */
   pausedUntilMs?: number;
 }
 
@@ -69,9 +72,10 @@ const packLayout = (layout: Layout): PackedLayout => layout.map(({ brokerName, q
 const unpackLayout = (packed: PackedLayout): Layout => packed.map(([brokerName, queues]) => ({ brokerName, queues }));
 
 /**
- * Remembers where the keys of topics were, and which topics still have delayed messages there
- * (docs/internals/decisions/0045). A command arms a topic before it seals it, so a client that cannot carry the messages
- * starts no hold. All maps are by topic id.
+ * The former layouts of topics, and their holds (docs/internals/decisions/0045). All maps are by topic id.
+ *
+ * A change starts a hold only if its command has *armed* the topic before the seal. A client that cannot carry delayed
+ * messages does not arm, and so starts no hold that it could not end.
  */
 export class KeyMoves implements StateTable, CommandHandler<typeof KEY_MOVE_COMMANDS> {
   readonly name = 'keyMoves';
@@ -80,8 +84,9 @@ export class KeyMoves implements StateTable, CommandHandler<typeof KEY_MOVE_COMM
   /** Of any topic. */
   lastSettle = NO_SETTLE;
   readonly #tables: Tables;
+  /** The layout of each armed topic. `keyMoveArm` adds an entry, and the topic's next record removes it. */
   readonly #armed = new Map<number, { readonly version: number; readonly layout: Layout }>();
-  /** Oldest first. */
+  /** The layouts from which changes have moved keys, oldest first. They tell whether a key has ever chosen a queue. */
   readonly #former = new Map<number, readonly Layout[]>();
 
   constructor(tables: Tables) {
@@ -127,7 +132,9 @@ export class KeyMoves implements StateTable, CommandHandler<typeof KEY_MOVE_COMM
     this.holds.set(topicId, { index, position, sinceMs, changes: changes + newChanges, postponedIndex });
   }
 
-  /** Without the hold, later messages would overtake a successor that is postponed, or in a parcel. */
+  /**
+   * The hold stays while a successor is postponed or in a parcel, because later messages of its key would overtake it.
+   */
   #settle({ topicId, index, asOf }: CommandOf<'keyMoveSettle'>): void {
     const { appliedIndex, logTimeMs, moves } = this.#tables;
     const hold = this.holds.get(topicId);

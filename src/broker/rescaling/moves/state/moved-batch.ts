@@ -10,9 +10,10 @@ import {
 
 const FLAGS = BatchFlag.noSequence | BatchFlag.deliverAt;
 /**
- * A batch without a sequence has no use for its epoch. A property would not do as the mark: a job may have no room for
- * another. From feature level 14, `level` says that the job was sent with a delay level, and `successor` that it also
- * waits under the hold of its addressee (`../held-timers.ts`).
+ * A moved job is marked by the producer epoch in its header, for which a batch without a sequence has no other use. A
+ * property would not do, because a job may have no room for another one. From feature level 14 on, `level` says that
+ * the job was sent with a delay level, and `successor` that it must also wait under the receiver's hold
+ * (`../held-timers.ts`).
  */
 const EPOCHS = { plain: 0xffff_ffff, successor: 0xffff_fffe, level: 0xffff_fffd } as const;
 export type MoveMark = keyof typeof EPOCHS;

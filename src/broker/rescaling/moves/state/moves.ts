@@ -59,14 +59,15 @@ type Packed = readonly [
 ];
 
 /**
- * Both ends of the moves of job queues (docs/internals/decisions/0045), and the guard of the jobs that arrive. Its
- * tables go by topic id.
+ * The replicated state of both ends of a move (`../service.ts`): the sender's parcels, and the receiver's arrivals and
+ * former homes. It is also the guard of arriving jobs, and lets each be stored once. Its maps are by topic id.
  */
 export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMANDS>, BatchGuard {
   readonly name = 'queueMoves';
   readonly level = LevelOf.queueMoves;
   /** The header of a batch selects this guard (moved-batch.ts). */
   readonly property = '';
+  /** At most one for each topic, from `parcelPack` until `parcelConfirm`. */
   readonly parcels = new Map<number, Parcel>();
   /** The broker groups that may have keys and unfinished jobs, each with the log time at which it was last added. */
   readonly formerHomes = new Map<number, Map<string, number>>();
@@ -74,11 +75,16 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
   readonly lenient = new Set<number>();
   /** The log time at which this process has applied the last confirmation of a parcel. It is not part of the state. */
   readonly confirmedMs = new Map<number, number>();
+  /** By sender. `parcelAnnounce` replaces an entry, which then stays, so that a repeated parcel is recognised. */
   readonly #arrivals = new Map<number, Map<string, Arrival>>();
   readonly #tables: Tables;
+  /**
+   * From the id of a new message to that of the message which has its key in a former home. The leader sets it with
+   * `duplicatesSet` just before a batch, and empties it after that batch.
+   */
   #duplicates = new Map<string, string>();
   #lastNumber = 0;
-  /** Result of check(), for admitted(). */
+  /** Whether the job that check() has just judged takes its deduplication key. admitted() reads it. */
   #takesKey = false;
 
   constructor(tables: Tables) {
@@ -94,7 +100,10 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
     return this.hasDuplicates ? this.#duplicates.get(msgIdOf(batch, i)) : undefined;
   }
 
-  /** Any other broker group of the topic may have taken a key that belongs here now. */
+  /**
+   * A change has moved the topic's keys. If the topic is open here, all its other broker groups become former homes,
+   * because any of them may have taken a key that belongs here now.
+   */
   keysMoved({ id, placement }: TopicState, logTimeMs: number): void {
     const { brokerName: own } = this.#tables;
     if (!openPlaces(placement).some(({ brokerName }) => brokerName === own)) return;
@@ -132,8 +141,8 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
     const msgId = msgIdOf(batch.body, 0);
     if (!this.#arrivalsOf(batch.topicId).some(({ awaited }) => awaited.has(msgId))) return 'drop';
 
-    // A refused job would have no timer anywhere. So the room for keys is checked before a parcel is packed, and that
-    // may exceed it.
+    // A job that is refused here would have no timer anywhere. So the room for keys is checked before its parcel is
+    // packed, and the table may exceed its limit by one parcel.
     const { jobKeys } = this.#tables;
     const hasRoom = jobKeys.size < StateLimits.maxJobKeys + MAX_PARCEL_JOBS;
 
@@ -190,7 +199,8 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
 
     const { brokerName, featureLevel, keyMoves } = this.#tables;
     const keepsOrder = featureLevel >= LevelOf.keyMoves;
-    // Another command has ended the hold, so later messages would overtake these.
+    // A parcel to this broker group itself needs the hold. Another command has ended that, so later messages would
+    // overtake these jobs while they have no timers.
     if (keepsOrder && to === brokerName && !keyMoves.holds.has(topicId)) return null;
 
     // A job that is left out may still wait, with a later timer. The next ones of its key must not arrive before it.

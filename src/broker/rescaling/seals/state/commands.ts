@@ -15,8 +15,8 @@ export const SEAL_COMMANDS = {
     isLenient: flag,
   }),
   /**
-   * The consumer group may pass these seals; without any, some of its keys may. Its fencing tokens continue above
-   * `token`.
+   * The consumer group stops waiting at these seals, and its fencing tokens continue above `token`. With an empty list,
+   * only the tokens rise: the leader is about to let single keys pass.
    */
   sealsPass: command(224, LevelOf.seals, {
     group: text,

@@ -14,7 +14,7 @@ import { type GroupState, type Groups, isSelfAssigned } from '../../../streams/g
 import { KEEP_TOKENS, type SEAL_COMMANDS } from './commands.ts';
 import type { KeyFilter } from './key-filter.ts';
 
-/** A topic that waits for its next record. `version` and `layout` are those of the present one. */
+/** A topic between `topicSeal` and its next record. `version` and `layout` are those of the present record. */
 type Sealing = readonly [version: number, layout: string, purpose: SealPurpose, sinceMs: number, isLenient: boolean];
 /**
  * The last sealed change of a topic. `closedBy` is the purpose of the one that has closed it in this broker group.
@@ -29,18 +29,25 @@ export interface Seal {
   /** Of the last record with that placement. */
   readonly version: number;
   readonly purpose: SealPurpose;
-  /** A leader before 0.8.0 has logged it so. It holds like any other, but is dropped at the limit of seals. */
+  /**
+   * Only leaders before 0.8.0 logged such seals. They stop consumers like others, but are dropped when a topic has too
+   * many.
+   */
   readonly isLenient: boolean;
   /** This broker group takes sends in the placement that follows. */
   readonly isOpen: boolean;
-  /** By queue id. */
+  /** By queue id: the offset of the first message after the change. */
   readonly ends: readonly number[];
   /** The other broker groups that have sealed. */
   readonly peers: readonly string[];
+  /**
+   * The consumer groups that consumed the topic at the change, and have not passed the seal. `sealsPass` removes one.
+   */
   readonly waiting: Set<string>;
   /**
-   * By consumer group: the keys with unfinished messages before the seal, in all broker groups (../stragglers.ts).
-   * Other keys need not wait. Only a leader knows them, so they are not part of the state.
+   * By consumer group: the keys that have unfinished messages before the seal, in any broker group
+   * (../unfinished-keys.ts). Other keys need not wait. Without an entry, all keys wait. The leader fills it in
+   * ../waits.ts, and it is not part of the state.
    */
   readonly stragglers: Map<string, KeyFilter>;
   /** The consumer groups whose order by queue is served by key here (../order-by-key.ts). Only a leader knows them. */
@@ -85,10 +92,7 @@ function hasSoleReader(group: GroupState | undefined, { topic, queueId }: QueueS
   return !isSelfAssigned(group) || group.locks?.has(queueKey(topic.id, queueId)) === true;
 }
 
-/**
- * Keeps the order of keys while a topic's queues change. docs/internals/decisions/0044-seals.md has the steps. All maps
- * are by topic id.
- */
+/** The replicated part of seals; `../service.ts` has the overview. All maps are by topic id. */
 export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
   readonly name = 'seals';
   readonly level = LevelOf.seals;
@@ -166,7 +170,8 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     const lasting = this.of(topic.id).filter((seal) => !(seal.isLenient && this.#holdsAllGroups));
     if (lasting.length >= StateLimits.maxSealsPerTopic) return 'TOO_MANY';
 
-    // Either of two competing commands may write the next record, and the last seal gives it its purpose.
+    // Either of two competing commands may write the next record, which gets the purpose of the last seal. So a second
+    // seal with another purpose is refused, or a move could be recorded as an ordinary change.
     const [, , sealedFor = purpose, , wasLenient = true] = this.#sealing.get(topic.id) ?? [];
     if (sealedFor !== purpose && this.#tables.featureLevel >= LevelOf.soleSealPurpose) return 'TOPIC_CONFLICT';
 
