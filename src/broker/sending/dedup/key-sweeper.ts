@@ -4,12 +4,16 @@ import type { Deadline } from '../../requests/deadlines.ts';
 import type { PendingCommands } from '../../requests/proposals/pending-commands.ts';
 
 const CHECK_MS = 1_000;
-/** A million keys of ended jobs then go in a few seconds, and leave most of that time to other work. */
+/**
+ * The pause after a sweep that has removed keys. A million keys of ended jobs then go in a few seconds, and most of
+ * that time is left for other work.
+ */
 const NEXT_SWEEP_MS = 5;
 
 /**
- * Proposes sweeps while many keys are of ended jobs. New keys make room for themselves (state/job-keys.ts), but without
- * this a queue that has worked off its backlog would keep the memory, and look full to its operator.
+ * Proposes `jobKeysSweep` while many rows of job keys belong to ended jobs. Apply also sweeps before it adds keys
+ * (state/job-keys.ts), but that stops when the sends do. A queue that has worked off its backlog would then keep the
+ * memory, and look full to its operator.
  */
 export class KeySweeper implements Lifecycle, Deadline {
   dueMs = 0;

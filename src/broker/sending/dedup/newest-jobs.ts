@@ -16,7 +16,10 @@ import { holderOf, msgIdOf, type ScopedKey, scopedKeyHash, scopedKeyOf } from '.
 
 /** Requests that read the log at a time. Clients repeat the others. */
 const MAX_READING = 256;
-/** The first hit is nearly always the job, and a key can have thousands of older ones. */
+/**
+ * The index is searched for one entry at a time, newest first. The first is nearly always the wanted job, and a key can
+ * have thousands of older ones.
+ */
 const SEARCH = { fromTimeMs: 0, toTimeMs: Number.MAX_SAFE_INTEGER, max: 1 } as const;
 
 type Answer = ResponseBody<'dedupKeyNewest'>;
@@ -64,7 +67,8 @@ export class NewestJobs {
     const nowMs = Math.floor(replica.logTimeMs());
     const holder = holderOf(state, topicId, wanted, nowMs);
     const indexed = await this.#indexed(topicId, wanted);
-    // A key can outlast the entry of its job, or be older than the feature level.
+    // A taken key may be missing from the index: retention has deleted its job's entry, or the job was stored before
+    // keys were indexed. The table's answer counts then.
     return holder === null ? indexed : { msgId: holder.msgId, storedMs: 0, ...indexed, hadKeyMs: nowMs };
   }
 

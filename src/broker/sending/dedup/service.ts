@@ -1,3 +1,38 @@
+/**
+ * # Deduplication
+ *
+ * A message with a `dedupKey` is dropped while an earlier message has that key. Apply decides this, so all replicas
+ * agree, and a new leader has nothing to rebuild. The batch is logged as a *guarded* entry, and its *guard* is the
+ * table that admits or drops it. There are two such tables:
+ *
+ *  - `state/dedup-keys.ts` has *windows*: a key is taken until a fixed time.
+ *  - `state/job-keys.ts` has keys that *follow their job*: a key is taken until the job has started, or has finished.
+ *
+ * This file checks guarded sends before they are proposed, and explains their refusals.
+ *
+ * ## One key and four jobs
+ *
+ * A program adds jobs with the `dedupKey` `user-7`, and no further option, to the job queue `mail`. Such a job takes
+ * both kinds of key: a window of five minutes, and the key until it starts.
+ *
+ *  1. At 12:00, job J1 arrives. `unique-sends.ts` has nothing to look up, `guardedRefusal()` checks the batch's form,
+ *     and the leader proposes it. Apply finds the key free, and gives J1 offset 40. It stores the key's digest
+ *     (`state/digest.ts`) with a window until 12:05 (`state/key-table.ts`), and in a row that names offset 40
+ *     (`state/job-key-rows.ts`).
+ *  2. At 12:02, J2 arrives and is proposed in the same way. The key is taken, so apply drops the batch. `holdersOf()`
+ *     gives the producer J1's id.
+ *  3. At 12:10, J3 arrives. The window has ended, but the row still names offset 40. `state/job-progress.ts` compares
+ *     that with the workers' cursor, which is at 38. So J1 has not started, and J3 is dropped, too.
+ *  4. At 12:11, a worker takes J1. That changes neither table, so pops and acknowledgements pay nothing for keys.
+ *  5. At 12:12, J4 arrives. Offset 40 is now in a worker's checkpoint, so the key is free. J4 gets offset 57, a new
+ *     window and the row. Without J4, a *sweep* would have removed the row some time after J1's end (`key-sweeper.ts`).
+ *
+ * ## Further cases
+ *
+ *  - `unique-sends.ts` delays a send for which the leader must first read the log, or ask another broker group.
+ *  - `state/replacements.ts` lets a job take a key from the job that has it, and removes that job.
+ *  - `newest-jobs.ts` finds the last job of a key that is free again, through the index of `state/indexed-keys.ts`.
+ */
 import { needsOf } from '../../../protocol/access/actions.ts';
 import { findMessageProperty } from '../../../protocol/batch-keys.ts';
 import {
@@ -53,7 +88,8 @@ export function guardedRefusal(
   if ((batchFlags(batch, 0) & BatchFlag.half) !== 0) return 'BAD_REQUEST';
   if (isRetry) {
     const letter = retriedLetterOf(batch);
-    // LetterChecks has looked up the letter's topic only for that operation.
+    // Only `sendRetries` may carry such a copy, because LetterChecks looks up the letter's topic only for that
+    // operation.
     if (letter === null || op !== 'sendRetries') return 'BAD_REQUEST';
     const denial = access.refusalOf(session, op, needsOf({ group: 'Sub' }, letter));
     return denial === null ? null : new LedgerError('NO_PERMISSION', denial);

@@ -26,7 +26,10 @@ const ASKED_TOGETHER = 16;
 
 type Kind = 'send' | GuardedOp;
 
-/** The retry of a dead letter may have such a key, too. */
+/**
+ * Whether a send of this kind may have a key with `dedupUntilFinishedBy`, and so a `Claim`. The retry of a dead letter
+ * may.
+ */
 const mayClaim = (kind: Kind): boolean => kind === 'sendUnique' || kind === 'sendRetries';
 
 interface Send {
@@ -73,6 +76,10 @@ export class UniqueSends {
   readonly #produce: ProduceService;
   readonly #homes: FormerHomes;
   readonly #copiesOf: (group: string) => EarlierCopies;
+  /**
+   * The connections that have a send waiting for a lookup. #work() removes an entry when its last send is proposed or
+   * refused.
+   */
   readonly #bySession = new Map<Session, QueuedSends>();
   #waitingBytes = 0;
 
@@ -139,7 +146,10 @@ export class UniqueSends {
     if (queued.sends.push({ ...send, raw: new Uint8Array(send.raw) }) === 1) void this.#work(session, queued);
   }
 
-  /** It awaits nothing while all keys are free, so such a send is proposed in the step of its arrival. */
+  /**
+   * Proposes the queued sends of a connection in order. It awaits nothing for a send whose keys are all free, so such a
+   * send is proposed within the call that brought it.
+   */
   async #work(session: Session, queued: QueuedSends): Promise<void> {
     const { scheduler } = this.#context;
     for (let send = queued.sends[0]; send !== undefined; send = queued.sends[0]) {
@@ -242,7 +252,8 @@ export class UniqueSends {
     if (holders.length > 0 || moves.hasDuplicates) refusal ??= this.#log({ type: 'duplicatesSet', holders });
     if (refusal === null) this.#propose(session, send, refused);
     else refuse(this.#context, session, send.requestId, refusal, ANY_REQUEST);
-    // The next retry of a dead letter has the same id, and may find its key free.
+    // The list of duplicates is emptied behind the batch. A later retry of the same dead letter has the same id, and
+    // must not be dropped if its key is free by then.
     if (holders.length > 0) this.#log({ type: 'duplicatesSet', holders: [] });
   }
 

@@ -21,10 +21,14 @@ const REFERENCES_PER_ENTRY = 1_024;
  * due at once.
  */
 const REFERENCES_WITHOUT_TURN = 16;
-/** Time until the next look while the wheel has earlier timers to deliver, or a hold is about to end. */
+/**
+ * The pause before a level tries again, while it waits for the wheel to deliver earlier timers, or for a hold to end.
+ */
 const LOOK_MS = 5;
 
-/** What the leader has found out about the holds of topics, when it had applied the entry `asOf`. */
+/**
+ * Which due timers the holds of their topics postpone, as the leader has decided when it had applied the entry `asOf`.
+ */
 interface Held {
   readonly asOf: number;
   readonly postponed: readonly (Postponement | undefined)[];
@@ -41,7 +45,10 @@ export class LevelDelivery implements ProposalSource {
   #units: UnitBatch | null = null;
   /** End of the last proposed range, while entries are in flight. */
   #proposedTo = 0;
-  /** The time that the wheel must pass before the first message, which saves reading that at each look; else −1. */
+  /**
+   * While the level waits for the wheel: the log time that the wheel must pass first. It saves reading the level's
+   * first message again at each try. Otherwise −1.
+   */
   #behindWheelMs = -1;
   /** Log time at which the first waiting message that is not proposed yet is due; −1 if there is none. */
   nextDueMs = -1;
@@ -130,12 +137,19 @@ export class LevelDelivery implements ProposalSource {
     return first < 0 ? references.length : first;
   }
 
-  /** An overdue message has got a timer for the ms after its arrival, which was before the end of its hold. */
+  /**
+   * The log time up to which the wheel must have delivered before a level delivers a message with this due time. A
+   * moved message that was overdue has got a timer for just after its arrival, and all of them arrived before their
+   * hold ended. So the wheel must also pass the end of the last hold.
+   */
   #wheelMustPassMs(dueMs: number): number {
     return Math.max(dueMs, this.#context.state.keyMoves.lastSettle.logTimeMs + 1);
   }
 
-  /** The number of leading references without a held one whose hold is about to end. */
+  /**
+   * The number of leading references that may be proposed now. While a hold is about to end, the level stops before a
+   * message that the hold would postpone, because a further postponement would keep the hold from ending.
+   */
   #countBeforePause(references: readonly DeliveryReference[], held: Held | null): number {
     if (held === null) return references.length;
 

@@ -59,7 +59,7 @@ interface Waiting extends DelayedMessage {
   readonly entry: Uint8Array;
 }
 
-/** Finds, lists and cancels delayed messages, and delivers them early. */
+/** Finds, lists and cancels delayed messages, and delivers them early. `timer-delivery.ts` has the overview. */
 export class DelayService {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
@@ -115,17 +115,21 @@ export class DelayService {
     return (await this.#waitingTimerAt(position)) ?? this.#heldPlaceOf(entry);
   }
 
-  /** Only a hold postpones a batch that is not for a time of day. The search is long, so other topics are spared it. */
+  /**
+   * Finds the timer of a batch that a hold has postponed. Nothing else postpones a batch that is not for a time of day.
+   * The search is long, so it is made only for topics whose keys have moved.
+   */
   async #heldPlaceOf(entry: Uint8Array): Promise<WaitingPlace | null> {
     const hasMovedKeys = this.#context.state.keyMoves.formerLayouts(readU32(entry, Entry.topicId)).length > 0;
     return hasMovedKeys ? this.#referencePlaceOf(readU53(entry, Entry.position)) : null;
   }
 
   /**
-   * Searches the buckets for a unit, which alone has the due time: that of a reference, or of a batch whose level was
-   * being changed.
-   * @param bucket from the reference. One without it waits for 40 days at most, and one that is overdue may be
-   * postponed by minutes
+   * Searches the buckets for the timer with this position. That is needed when only the timer has the due time: for a
+   * reference, and for a batch that was stored while the delay of its level was being changed.
+   * @param bucket the first one to search, if the reference names it. Without it, the search covers 40 days, the
+   * longest wait of such a timer. An overdue timer may have been postponed, so the search reaches at least the next
+   * hour
    */
   async #timerAt(position: number, bucket?: number): Promise<WaitingPlace | null> {
     const { logTimeMs, timers } = this.#context.state;
@@ -140,7 +144,7 @@ export class DelayService {
     return null;
   }
 
-  /** The same, but null for a timer that has moved. */
+  /** Like #timerAt(), but null for a timer that retention has replaced by one at the log's end. */
   async #waitingTimerAt(position: number, bucket?: number): Promise<WaitingPlace | null> {
     const place = await this.#timerAt(position, bucket);
     return place !== null && this.#context.state.timers.isWaiting(place.dueMs, position) ? place : null;
@@ -245,9 +249,9 @@ export class DelayService {
   }
 
   /**
-   * Whether a cancellation missed its message because the batch was moved within the log. A move takes earlier
-   * cancellations along. A later one is refused. One from before feature level 10, whose answer may still be
-   * remembered, was recorded at the old position, where nothing waits any more.
+   * Whether a cancellation missed its message because retention relocated the batch. A relocation takes earlier
+   * cancellations along, and a later one is refused. But one from before feature level 10, whose answer may still be
+   * remembered, was accepted and recorded at the old position, where nothing waits any more.
    */
   #hasMissed([stored = 0, messageIndex = 0]: readonly number[], error: ErrorCode | null): boolean {
     const { relocated, timers } = this.#context.state;

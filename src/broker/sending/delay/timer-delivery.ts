@@ -8,8 +8,36 @@ import { WaitingReferences } from './waiting-references.ts';
 import { WheelDelivery } from './wheel-delivery.ts';
 
 /**
- * The leader's part of delayed delivery: proposes the delivery of due messages. A proposal may be lost or repeated,
- * since the replicated state delivers each message exactly once.
+ * # Delayed messages
+ *
+ * A delayed batch is stored in the log at once, like any other, but gets no offset. It gets a *timer*: a unit in the
+ * index of an internal queue, which points at the batch. When the timer is due, the leader logs a *reference* to the
+ * batch, and that gives the messages their offsets. So timers lie on disk, and no body is copied for a delivery.
+ *
+ * A batch with a delay level waits in the queue of that level, whose first timer is always the next one due
+ * (`state/delay-levels.ts`). Any other waits in the *wheel*, which has a queue, called a *bucket*, for each hour
+ * (`state/timer-wheel.ts`). This class runs the leader's loops for both: `level-delivery.ts` and `wheel-delivery.ts`.
+ *
+ * ## One batch with two messages
+ *
+ * At 12:10, a producer sends M1 and M2 to queue 0 of `mail`, with a delay of two hours.
+ *
+ *  1. Store. The batch lands at position 5,000 of the log. At apply, `state/timers.ts` appends the timer (14:10,
+ *     position 5,000) to the bucket of 14:00. It also counts a use of the batch's segment, so that retention must
+ *     relocate the batch before it deletes that segment.
+ *  2. Cancel. At 12:30, a client cancels M2. `service.ts` finds the batch by the message's id, and proposes the
+ *     cancellation. The timer stays, and `state/cancellations.ts` gets the row (position 5,000, message 1).
+ *  3. Load. A bucket is in log order, not in the order of due times. So the leader reads it ahead of time
+ *     (`timer-scan.ts`), and keeps the next timers in a heap (`timer-heap.ts`). A new leader loads them again.
+ *  4. Propose. At 14:10, `wheel-delivery.ts` takes the timer from the heap, and proposes `timersDue`. The command moves
+ *     the wheel's *cursor* from the last delivered timer to this one. Its entry has a reference to M1 alone, because M2
+ *     is cancelled (`waiting-references.ts`).
+ *  5. Apply. Each replica checks that the cursor is where the command begins, and that the entry's log time has reached
+ *     14:10. It gives M1 the next offset of queue 0, forgets the cancellation, and ends the use of the segment. If the
+ *     same delivery is proposed again, the cursor has moved on, and apply refuses it. So M1 is delivered exactly once.
+ *
+ * The leader *postpones* a due timer, that is, replaces it by a later one, in two cases: log time is ahead of the
+ * clocks (`clock-wait.ts`), or the message's key has moved to another queue (`../../rescaling/moves/held-timers.ts`).
  */
 export class TimerDelivery implements TimersListener, Lifecycle {
   readonly #context: BrokerContext;
@@ -18,7 +46,7 @@ export class TimerDelivery implements TimersListener, Lifecycle {
   /** Level n is at n − 1. */
   readonly #levels: LevelDelivery[] = [];
   readonly #wheel: WheelDelivery;
-  /** Levels that got messages since the last run. */
+  /** The levels whose loops must run. Apply adds a level when it gets a message, and afterApply() empties the set. */
   readonly #grown = new Set<number>();
 
   constructor(context: BrokerContext, commands: PendingCommands, reader: Reader) {

@@ -73,7 +73,7 @@ export class WheelDelivery implements ProposalSource {
   #restarts = 0;
   /** End of the last proposed range, while entries are in flight. */
   #proposedTo: TimerKey = END_OF_TIME;
-  /** Slots of the timers in entries that failed. */
+  /** The heap's slots of the timers whose entries have failed. restart() puts them back on the heap, or frees them. */
   #returned: number[] = [];
 
   constructor(context: BrokerContext, commands: PendingCommands, references: WaitingReferences) {
@@ -195,8 +195,8 @@ export class WheelDelivery implements ProposalSource {
   }
 
   /**
-   * Makes room for a timer, by a step back towards the horizon. It never goes further: due timers are out of the heap
-   * while they are proposed, and would be loaded a second time.
+   * Makes room for a timer by forgetting the last one beyond the horizon, which is the end of the next hour. It never
+   * forgets earlier times: due timers are out of the heap while they are proposed, and would be loaded a second time.
    */
   #retreat(): void {
     const horizon = this.#horizon();

@@ -44,11 +44,11 @@ export interface DiskWatermark {
   filesBegin?(): number;
 }
 
-/** What retention needs to go on freeing space. */
+/** What a running plan of retention needs to go on freeing space. The guard keeps sends from using that space. */
 export interface WayOut {
   /** Its trim is a step, so another one follows. */
   readonly isStepping: boolean;
-  /** See SendFacts. */
+  /** Space that the coming copies may take beyond what they replace. Infinity: retention has no plan to free space. */
   readonly growthBytes: number;
 }
 
@@ -90,7 +90,7 @@ const QUOTA_SHARE = 0.05;
 export class DiskGuard implements Deadline, Lifecycle {
   readonly #context: BrokerContext;
   readonly #watermark: DiskWatermark | null;
-  /** On the disks that a commit needs. */
+  /** Free space on the fullest disk that a commit needs, or on the leader's own disk if that has less. */
   #freeBytes = Number.POSITIVE_INFINITY;
   /** The part of that which can be used before sends may be refused. */
   #spareBytes = Number.POSITIVE_INFINITY;
@@ -102,14 +102,20 @@ export class DiskGuard implements Deadline, Lifecycle {
   #yieldsToSteps = false;
   /** How many of the stages `cleaning`, `forced` and `refusing` had begun at the last measurement. */
   #urgency = 0;
+  /** The latest relocation. Its unwritten copies count as used space. */
   #copies: { readonly leftBytes: number } = { leftBytes: 0 };
+  /** Set by admitDeliveries(), until the next check: due messages are delivered even on full disks. */
   #trimAwaitsDelivery = false;
   #wayOut = NO_WAY_OUT;
   /**
-   * The files of the last trim still exist. It may be that of an earlier leader, whose way out this one does not know.
+   * The files of the last trim still exist, so space is about to return. That trim may be an earlier leader's, in which
+   * case `#wayOut` knows nothing of it.
    */
   #isFreeing = false;
-  /** The last measurement knew the growth. A refusal that began without it is judged anew. */
+  /**
+   * Whether retention had a plan, and so a known growth, at the last measurement. A refusal of sends that began without
+   * one is judged again as if sends were still accepted.
+   */
   #knewGrowth = false;
   readonly returning: ReturningSpace = new ReturningSpace();
   /** Of the usable space, on the fullest disk that a commit needs. */
@@ -299,7 +305,8 @@ export class DiskGuard implements Deadline, Lifecycle {
     if (this.#stage !== stage) this.onChange?.();
 
     const { cleaning, forced } = byThresholds ? DISK_THRESHOLDS : { cleaning: percent, forced: percent };
-    // Trims begin one span early. So the first step finds its room, and does not take it from sends.
+    // The disks count as fuller by the largest span, so trims begin that much earlier. The first step then finds room
+    // for its copies without taking it from sends.
     const early = byThresholds ? { ...volumes, promisedBytes: this.#promisedBytes(true) } : volumes;
     const consumedBytes = excessOfAny(early, cleaning);
     const dueBytes = excessOfDeciding(early, forced);
@@ -335,7 +342,8 @@ export class DiskGuard implements Deadline, Lifecycle {
       return leftBytes + Math.max(0, Math.max(...spans) - returningBytes);
     }
 
-    // Consuming cannot free a span of delayed messages, and a long log has spans that the reserve cannot take.
+    // If the first span has delayed messages, it can only be freed by copying them, and in a long log a span is larger
+    // than the reserve. So room for that copy is kept.
     const spanBytes = state.hasPendingBefore(first) ? replica.diskBytes(start, first) : 0;
     return Math.max(leftBytes, spanBytes - RESERVE_LEFT.newWork * this.#reserveBytes);
   }

@@ -52,7 +52,7 @@ async function lostIn({ scheduler, state }: BrokerContext, bucket: number, posit
     positions.push(...read.position.subarray(0, length));
     offset = (read.baseOffset[length - 1] as number) + (read.count[length - 1] as number);
   }
-  // In the turn of the last read: timers are delivered and added meanwhile.
+  // Nothing is awaited between this filter and the count below, because timers are delivered and added all the time.
   const left = positions.filter((each, i) => each >= position && timers.isWaiting(duesMs[i] as number, each));
   return timers.wheel.pendingIn(bucket) - left.length;
 }

@@ -114,7 +114,10 @@ export interface Extent {
   readonly queuesFrom: number;
 }
 
-/** A place, and what it costs to copy the kept backlogs before it. */
+/**
+ * A *reach* is a place up to which a trim could go, with the space that it frees and the cost of copying the kept
+ * backlogs before it.
+ */
 export interface Reach {
   readonly position: number;
   readonly freedBytes: number;
@@ -155,7 +158,10 @@ export interface Facts {
    * it.
    */
   readonly consumedPosition: number | null;
-  /** The followers' reports may be older than the last step, and overstate the need for space. See deletesLittle(). */
+  /**
+   * The last step was made a moment ago. The followers' reports of their disks may be older, and overstate the need for
+   * space. So only a trim that deletesLittle() is made.
+   */
   readonly isEarly: boolean;
   /** The last trim of consumed segments was given up. A trim that is due must not wait for the next one to succeed. */
   readonly hasConsumedFailed: boolean;
@@ -168,7 +174,10 @@ export interface Facts {
 
 export interface Trim extends Extent, TrimReason {
   readonly kind: 'trim';
-  /** It is allowed only while the messages stay consumed. */
+  /**
+   * The trim deletes young messages because all groups have consumed them. It is given up if a group moves back
+   * meanwhile.
+   */
   readonly isOfConsumed: boolean;
   /** It is made for the sake of a later trim, and may free nothing. */
   readonly isStep: boolean;
@@ -613,8 +622,10 @@ function pinnedBy(cost: Cost, backlogBytes: number, isFull: boolean, wantedPosit
 // ---- 4. overdue trims -----------------------------------------------------------------------------------------------
 
 /**
- * Segments are overdue after MAX_AGE periods. But a trim may have to copy a delivered batch whole, and that copy stays
- * for another period. So they are overdue after one period if they have such a copy, or a batch that could become one
+ * Plans a trim whose copies need not pay. Segments are overdue after MAX_AGE *periods* (`state/periods.ts`).
+ *
+ * A trim may have to copy a delivered batch whole, including its ended messages, and that copy stays for another
+ * period. So segments are already overdue after one period if they have such a copy, or a batch that could become one
  * although some of its messages have ended.
  */
 function* planOverdue(facts: Facts): Planning<Trim | null> {
@@ -631,7 +642,11 @@ function* planOverdue(facts: Facts): Planning<Trim | null> {
   return (yield* overdueTrim(facts, behind.position))?.trim ?? null;
 }
 
-/** All or nothing: a part at each check would copy a backlog of any size. @returns null if its copies are too large */
+/**
+ * An overdue trim goes all the way to `position`, or is not made. If each check trimmed a part, a backlog of any size
+ * would be copied in the end.
+ * @returns null if its copies are too large
+ */
 function* overdueTrim(facts: Facts, position: number): Planning<{ trim: Trim; hasSharedBatches: boolean } | null> {
   const goal: Goal = { position, cause: 'age', isForced: false, isOfConsumed: false };
   const reach = (yield* reachesOf(facts, goal)).find((each) => each.position === position);

@@ -44,9 +44,10 @@ export class ReturningSpace {
   }
 
   /**
-   * The reports have ended a refusal. The log has stood still meanwhile, so their positions do not show which trims
-   * they include. Counting those again would let sends use up the reserve. A recent trim may be missing from them, so
-   * it goes on counting, but only as one step.
+   * Call it when the replicas' reports of their disks have ended a refusal of sends. The log has stood still during the
+   * refusal, so a report's position does not show which trims it includes. Counting the freed space of those trims
+   * again would let sends use up the reserve. Only a very recent trim may be missing from the reports, so it goes on
+   * counting, with at most one segment.
    */
   sendsResume(nowMs: number, segmentBytes: number): void {
     this.#trims = this.#trims.map((trim) => ({

@@ -1,19 +1,37 @@
 /**
- * Retention deletes the log's oldest segments. The leader makes one pass at each check, and a pass has one result: a
- * trim, or a named reason to wait. That reason is what `DISK_FULL`, the metric, the log and `cluster check` report.
+ * # Retention
  *
- *  - end: only closed segments can be deleted, so an old one is ended early (`segment-ending.ts`).
- *  - measure: the disks (`disk-guard.ts`), the consumed segments (`disk-thresholds.ts`) and the kept backlogs
- *    (`backlog/`).
- *  - plan: `plan.ts` decides. It asks for the costs of copies when it needs them (`backlog/copy-costs.ts`,
- *    `trim-costs.ts`). Before backlogs are weighed, those of stopped groups lose their expired messages
- *    (`backlog/expiry.ts`).
- *  - copy: `relocation/` appends the messages that are still needed to the log again. Finished jobs among them become
- *    gaps (`gaps/`). The progress of unfinished jobs is copied first (`../../jobs/notes/progress-copier.ts`).
- *  - propose: every replica makes the trim at apply (`state/log-trims.ts`). Apply refuses it if a backlog or a
- *    reference has appeared since the plan, so a pass may work from facts that are out of date.
+ * Retention deletes the log's oldest segments, which is called a *trim*. All topics share the log, so a segment usually
+ * has a few messages that are still needed. Those are *relocated* first: copied to the log's end.
  *
- * To learn why a message was deleted, or why not, read `plan.ts`.
+ * The leader makes one *pass* at each check, and a pass has one result: a trim, or a named reason to wait. That reason
+ * is what `DISK_FULL`, the metric, the log and `cluster check` report. To learn why a message was deleted, or why not,
+ * read `plan.ts`.
+ *
+ * ## One pass
+ *
+ * `retentionHours` is 72, and the disks have room. The oldest segment ends at position 1 GiB, and its newest entry is
+ * 73 hours old. It has the offsets 0 to 999 of queue 0 of `mail`. The workers have finished all of them but offset 412,
+ * a job of 2 KB that waits for a retry.
+ *
+ *  1. End. Only a segment that takes no more writes can be deleted. So the pass first ends the open segment if that is
+ *     old, for the sake of a later trim (`segment-ending.ts`).
+ *  2. Measure. `disk-guard.ts` finds that no disk needs space. Otherwise `disk-thresholds.ts` would look for segments
+ *     that all groups have consumed. `backlog/state/backlogs.ts` finds that the queue must keep its messages from
+ *     offset 412 on.
+ *  3. Plan. By age, the log should begin at 1 GiB. `plan.ts` asks what that costs. Groups without consumers first skip
+ *     their expired messages (`backlog/expiry.ts`). Then `backlog/copy-costs.ts` measures the copies of backlogs, and
+ *     `trim-costs.ts` all others. About 2 KB are far less than half of the freed space, so the trim *pays*.
+ *  4. Copy. Any progress of the job is copied first (`../../jobs/notes/progress-copier.ts`). `relocation/relocation.ts`
+ *     then commits `thin`, which turns the finished offsets 413 to 999 into a *gap* (`gaps/state/gap-table.ts`). It
+ *     appends the job to the log again, and commits an entry by which offset 412 points at that copy
+ *     (`extended/state/retained-messages.ts`).
+ *  5. Propose. The leader proposes `trim`, and every replica makes it at apply (`state/log-trims.ts`). The log now
+ *     begins at 1 GiB, and the queue at offset 412.
+ *
+ * Apply refuses the trim if a backlog or a reference has appeared since the plan. So a pass may work from facts that
+ * are out of date: had a new group begun at offset 0 during step 3, the pass would end with the reason `outdated`, and
+ * the next one would keep that group's backlog, too.
  */
 
 import { AssertionError } from '../../../base/assert.ts';
@@ -89,7 +107,10 @@ const MAX_TRIES = 16;
 const LASTING: ReadonlySet<WaitReason> = new Set(['delayedMessages', 'relocationLimit', 'contended', 'failed']);
 /** Reasons that are not worth a report. */
 const IDLE: ReadonlySet<WaitReason> = new Set(['withinLimits', 'freeing']);
-/** Reasons that only interrupt the steps, which keep their space meanwhile. */
+/**
+ * Reasons to wait that only interrupt a series of steps (`plan.ts`). The disk space for the next step stays reserved
+ * meanwhile.
+ */
 const PASSING: ReadonlySet<WaitReason> = new Set(['dueMessages', 'outdated']);
 
 /** Messages count as expiring when they would be deleted if the limits of the log had this part of their values. */
@@ -214,7 +235,8 @@ export class RetentionService implements Deadline, Lifecycle {
     if (!leadership.ready) return;
 
     deadlines.set(this, limits.retentionCheckMs);
-    // Each segment keeps a snapshot, which a log that cannot be trimmed would only pile up.
+    // A replica keeps a snapshot for each segment. While the log cannot be trimmed, ending segments early would only
+    // pile these up.
     const isPinned = this.pinnedBytes > 0 && isOverdue(this.#log(), this.#limits());
     if (!isPinned && !disks.refusesSends && !disks.isStepping) endOldSegment(this.#context, this.#parts.commands);
 
@@ -335,7 +357,10 @@ export class RetentionService implements Deadline, Lifecycle {
     return { retentionMs, retentionBytes: state.setting('retentionBytes'), isAgeSuspended };
   }
 
-  /** A trim that is proposed now is applied after every command in flight. */
+  /**
+   * Whether the messages that the pass found consumed are still consumed. A trim that is proposed now is applied after
+   * every command in flight, so those must not move a group back either.
+   */
   #isStillConsumed({ rewinds }: Pass): boolean {
     const { groups } = this.#context.state;
     return groups.rewinds === rewinds && !this.#parts.commands.some((command) => mayRewind(command, groups));
@@ -420,7 +445,10 @@ export class RetentionService implements Deadline, Lifecycle {
 
   // ---- copy and propose ---------------------------------------------------------------------------------------------
 
-  /** It goes as far as the queues are trimmed, because their finished jobs are costly to recognise afterwards. */
+  /**
+   * Copies the progress of unfinished jobs. It covers the log up to `queuesFrom`, and not only the deleted part,
+   * because it is costly to tell which jobs have finished once their queues have been trimmed.
+   */
   async #copyProgress(pass: Pass, { queuesFrom, copies, isForced }: Trim): Promise<void> {
     const { disks, progress } = this.#parts;
     const hasFitted = await progress.copyBefore(queuesFrom, disks.stepRoomBytes - (copies?.bytes ?? 0), pass.signal);
@@ -497,7 +525,7 @@ export class RetentionService implements Deadline, Lifecycle {
       run.end();
       disks.returning.expandingBytes = 0;
       observations.isRelocating = false;
-      // The refusal may have been for these copies alone.
+      // Sends may have been refused only to leave room for these copies, so the disks are measured again at once.
       if (disks.refusesSends) disks.due();
     }
   }

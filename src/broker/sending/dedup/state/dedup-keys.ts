@@ -69,10 +69,10 @@ export class DedupKeys implements LargeStateTable, BatchGuard, CommandHandler<ty
   #size = 0;
   /** No row expires before this time. */
   #firstUntilMs = Number.POSITIVE_INFINITY;
-  /** Results of check() by message, for admitted(). */
+  /** check() writes the digest and the window of each message of its batch here, and admitted() reads them. */
   readonly #digests = Array.from({ length: MAX_DEDUP_BATCH_MESSAGES }, () => new Uint32Array(DIGEST_WORDS));
   readonly #windowsMs = new Float64Array(MAX_DEDUP_BATCH_MESSAGES);
-  /** Result of check(), for dropped(): the bitmap of the messages whose key is taken. */
+  /** check() sets a bit for each message whose key is taken, and dropped() reads them. */
   #taken = 0;
   readonly #id = new Uint8Array(ID_BYTES);
   readonly #moves: KeysElsewhere;

@@ -21,8 +21,8 @@ export function digestOf(key: Uint8Array, into: Uint32Array = new Uint32Array(DI
 }
 
 /**
- * Whether the digest at index `i` equals an earlier one. The second of two equal keys is no duplicate: the first is not
- * stored without it.
+ * Whether the digest at index `i` equals an earlier one. Such a batch is invalid. The second message cannot be reported
+ * as a duplicate of the first, because a batch with a duplicate is not stored at all.
  */
 export function isRepeated(digests: readonly Uint32Array[], i: number): boolean {
   const digest = digests[i] as Uint32Array;

@@ -34,7 +34,9 @@ export interface ScopedKey {
   readonly group: string | null;
 }
 
-/** The keys of messages have no spaces, so these seeds differ from their hashes. */
+/**
+ * The same index has the `keys` of messages. Those have no spaces, so a seed with a space keeps the two kinds apart.
+ */
 const seedOf = (group: string): number => keyHash(`dedup ${group}`);
 const WINDOW_SEED = seedOf('');
 
@@ -58,8 +60,9 @@ export const holderOf = (
   group === null ? state.dedupKeys.find(topicId, key, nowMs) : state.jobKeys.find(topicId, key, group, nowMs);
 
 /**
- * Whether a batch retries a job whose key no unfinished job has. A retry takes no key whose `dedupWindowMs` is over.
- * The key must name it nevertheless, or a repeated retry by key would go on to an older dead letter.
+ * Whether a batch is the retry of a dead letter whose key no unfinished job has. A retry takes no key whose
+ * `dedupWindowMs` is over. The index must name it under that key nevertheless, or a repeated retry by key would find an
+ * older dead letter, and retry that, too.
  */
 function isRetryWithFreeKey(state: Sources, { body, topicId, logTimeMs }: AppliedEntry, key: Uint8Array): boolean {
   const group = retriedLetterOf(body)?.group;

@@ -63,8 +63,8 @@ import { NO_ROW } from './key-table.ts';
 import { type Announcement, type ReplacementSources, Replacements } from './replacements.ts';
 
 /**
- * A sweep ends after it has met so many unfinished jobs. With two for each new key, at most about a third of the rows
- * are of ended jobs.
+ * A *miss* is a row that a sweep examines and must keep, because its job is unfinished. A sweep ends after so many
+ * misses. With two for each new key, at most about a third of the rows belong to ended jobs.
  */
 const MISSES = { perCommand: 512, perMessage: 2, atLimit: 2_048 } as const;
 const MAX_SWEPT_PER_ENTRY = 2_048;
@@ -73,7 +73,10 @@ const SAMPLE = { rows: 64, ended: 1 / 16 } as const;
 const TIME = /^\d{1,15}$/;
 
 interface TopicKeys {
-  /** By slot. A slot without rows can be given to another group. */
+  /**
+   * The consumer groups that have rows in the topic. A row names its group by its *slot*, the index in this list. A
+   * slot without rows can be given to another group.
+   */
   readonly groups: { name: string; rows: number }[];
   size: number;
   duplicates: number;
@@ -117,12 +120,15 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
   #rows = new JobKeyRows();
   /** By topic id. The rows of a deleted topic are left to the sweep. */
   readonly #topics = new Map<number, TopicKeys>();
-  /** Results of check() by message, for admitted(). */
+  /** check() writes the digest and the consumer group of each message of its batch here, and admitted() reads them. */
   readonly #digests = Array.from({ length: MAX_DEDUP_BATCH_MESSAGES }, () => new Uint32Array(DIGEST_WORDS));
   readonly #groups = new Array<string>(MAX_DEDUP_BATCH_MESSAGES).fill('');
-  /** Result of check(), for dropped(): the bitmap of the messages whose key is taken. */
+  /** check() sets a bit for each message whose key is taken, and dropped() reads them. */
   #taken = 0;
-  /** The batch is one that a producer has sent. A moved or retried job has taken its window long ago. */
+  /**
+   * Set by check(): the batch comes from a producer, so its windows begin now. A moved or retried job took its window
+   * when it was first sent.
+   */
   #isNew = false;
   readonly #replacements: Replacements;
   readonly #id = new Uint8Array(ID_BYTES);
@@ -333,7 +339,8 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
     const row = this.#find(topicId, groupOf(batch, 0) ?? '', digestOf(key));
     if (row === NO_ROW || idText(this.#rows.messageId(row)) !== msgId) return;
 
-    // This group would not hear that the job is removed or replaced, and its window would go on naming it.
+    // The window ends here, too. This broker group would not hear if the job were removed or replaced in the other one,
+    // and would go on dropping messages in its name.
     if (this.#hasMinimumWindow(row)) this.#freeWindow(row);
     this.#remove(row);
   }
@@ -344,7 +351,10 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
 
   // ---- windows ------------------------------------------------------------------------------------------------------
 
-  /** Whether the job has the open window of its key, and its row outlasts any window. */
+  /**
+   * Whether the row's job also has the open window of its key, and that window is only a minimum. A job with a
+   * `dedupWindowMs` has a row that ends with its window, whereas this row outlasts any window.
+   */
   #hasMinimumWindow(row: number): boolean {
     const { dedupKeys, logTimeMs } = this.#state;
     const { topicId, untilMs } = this.#rows.read(row, this.#row);
@@ -352,7 +362,10 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
     return window?.msgId === idText(this.#rows.messageId(row)) && untilMs - window.untilMs > MAX_DEDUP_WINDOW_MS;
   }
 
-  /** Nothing reports a removal from the queue, so that window stays in its table as long as the row. */
+  /**
+   * Whether the row's job has a minimum window, but was removed from its queue. Such a window is *void*: it drops no
+   * message. A removal does not tell this table, so the window stays until the row is forgotten.
+   */
   #hasVoidWindow(row: number): boolean {
     const job = this.#rows.read(row, this.#row);
     const group = this.#topics.get(job.topicId)?.groups[job.slot];

@@ -43,8 +43,9 @@ export class Cancellations {
   }
 
   /**
-   * The rows of a held batch stay until its other messages have left, and these need rows, too. So the messages that
-   * are split off get only half of the share, or the hold could never end.
+   * Whether messages may be *split off* a batch that a hold postpones: they are delivered now, and get rows here. These
+   * rows stay until the batch's other messages have left in a parcel, which needs rows, too. So split messages get only
+   * half of the topic's share. Otherwise no parcel could be packed, and the hold could never end.
    */
   hasRoomToSplit(topicId: number): boolean {
     const own = this.#counts.get(topicId) ?? 0;

@@ -8,7 +8,8 @@ const HOURS_PER_DAY = 24;
 /** Up to here, a message can be due in every hour. Later hours are *far*. */
 export const NEAR_DAYS = 400;
 /**
- * With the near hours, the far ones of sends and the midnights, this stays below the 65,535 queues that the wheel's
+ * The limit of far hours for messages that cannot be refused later: half messages and moved jobs. Together with the
+ * near hours, the far hours of sends and the first hour of each day, it stays below the 65,535 queues that the wheel's
  * topic can have.
  */
 const MAX_PROMISED_HOURS = 3 * StateLimits.maxFarHours;

@@ -45,11 +45,17 @@ export class TimerWheel {
   /** The ids of free queues below the highest one that a bucket has had, ascending. */
   #freeQueues: number[] = [];
   #pending = 0;
-  /** Index of the newest entry that added a timer. */
+  /**
+   * Index of the newest entry that added a timer. Apply uses it to refuse a delivery that was gathered without that
+   * timer.
+   */
   addedIndex = 0;
   /** Waiting retries that share the timer of the first message of their series. Always 0 below feature level 7. */
   joinedRetries = 0;
-  /** Index of the entry after the last `timerHold`; 0 if there was none. */
+  /**
+   * Index of the entry after the last `timerHold` command; 0 if there was none. A batch in that entry gets a timer even
+   * if its time of day is over by log time (../clock-wait.ts).
+   */
   heldIndex = 0;
 
   constructor(topics: Topics) {

@@ -429,7 +429,11 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     return this.#placeAll(due, entry.logTimeMs);
   }
 
-  /** The leader then gathers the references again, and leaves the batches whole. One entry may exceed the room. */
+  /**
+   * Whether the entry splits messages off their batches although their topic has no room for more cancellations. It is
+   * then refused, and the leader proposes it again with whole batches. Only the room before the entry counts, so one
+   * entry may exceed it.
+   */
   #lacksRoomToSplit({ references }: PlacedReferences, waitsMs: readonly number[]): boolean {
     return references.some(({ topicId }, i) => waitsMs[i] === SPLIT_OFF && !this.cancelled.hasRoomToSplit(topicId));
   }
@@ -502,7 +506,8 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     this.#waitAgain(units, entry);
     this.wheel.drop(dropped);
 
-    // A recount cannot tell whether these rows were added before or after its begin.
+    // A running recount (../recount.ts) cannot tell whether these timers were marked as moved before or after it began,
+    // so it starts again.
     if (takesRows && !this.#retries.isComplete) this.restartTally();
     if (takesRows && !this.#sends.isComplete) this.restartSendTally();
     return done;

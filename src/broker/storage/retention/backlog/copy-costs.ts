@@ -72,13 +72,16 @@ export class CopyCosts {
   readonly #references: WaitingReferences;
   readonly #gaps: GapPlanner;
   /**
-   * The cost of a range of offsets changes only with its gaps, and a backlog that pins the log is surveyed at each
-   * check.
+   * A cache of the costs of ranges of offsets, which each survey fills. A backlog that pins the log is surveyed at
+   * every check, and the cost of a range changes only with its gaps.
    */
   #ranges = new Map<string, RangeCost>();
-  /** Those from before the last trim. What no survey has needed since then is forgotten with the next one. */
+  /** The cache as it was at the last trim. A cost that no survey needs before the next trim is forgotten then. */
   #olderRanges = new Map<string, RangeCost>();
-  /** The same for earlier copies that may shrink, whose entries would be read from the log each time. */
+  /**
+   * A further cache, for the costs of earlier copies that may shrink. Without it, each survey would read their entries
+   * from the log.
+   */
   readonly #copies = new WeakMap<
     RetainedUnit,
     { readonly deleted: number; readonly maxSlices: number; readonly erases: boolean; readonly cost: Cost }

@@ -26,7 +26,10 @@ export class BacklogExpiry {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
   readonly #reader: Reader;
-  /** Most backlogs never expire. This saves reading their first message at every check. */
+  /**
+   * By queue, the unexpired message at which the last check stopped. Most backlogs never expire, and this saves reading
+   * their first message at every check.
+   */
   readonly #living = new WeakMap<QueueState, Living>();
   #readBytes = 0;
 

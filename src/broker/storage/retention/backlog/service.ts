@@ -36,7 +36,10 @@ export class BacklogService {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
   readonly #workers: PresentWorkers;
-  /** Covers the time until `dropsReported` is applied. A further drop replaces the record. */
+  /**
+   * The drops of which this leader has warned a consumer. It prevents further warnings until `dropsReported` is
+   * applied. A further drop replaces the record, and so is reported again.
+   */
   readonly #reported = new WeakSet<DropRecord>();
 
   constructor(context: BrokerContext, commands: PendingCommands, workers: PresentWorkers) {

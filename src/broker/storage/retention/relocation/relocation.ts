@@ -124,7 +124,8 @@ export class Relocation {
     this.#hasBegun = true;
     await this.#scan.names((name, sizeBytes) => this.#names.add(name, sizeBytes));
     if (this.#order.trim.isOverdue && this.#names.size > 0) {
-      // These copies are overdue a period sooner than the others, and their trim must not copy those again.
+      // The batches that keep their names are copied before the others. Their copies become overdue a period sooner
+      // (`../plan.ts`), and the trim that deletes them then must not have to copy the others again.
       while (this.#names.size > 0) await this.#moveNames();
       this.#context.replica.endSegment();
     }

@@ -51,15 +51,14 @@ interface Tables extends Pick<StateContext, 'featureLevel' | 'setting'> {
 }
 
 /**
- * Records where the log may be trimmed, and each queue's minimum offset after that.
+ * Records the *places* at which the log may be trimmed, and each queue's first offset after such a trim.
  *
- * Each new segment is such a place, and notes the queues that grew since the previous one. Applying the notes in order
- * up to a place gives every queue's next offset there, which is the first offset whose batch is in that segment or
- * later.
+ * The start of each new segment is a place. It lists the queues that have grown since the previous place, with their
+ * next offsets. Applying these lists in order up to a place gives every queue's next offset there, which is the first
+ * offset whose batch is in that segment or later.
  *
- * A replica keeps a snapshot for each place, and each snapshot has all notes. So from feature level 10 on the number of
- * places is limited: beyond it, one is merged into the next (`merging.ts`). Places only vanish, and alike on all
- * replicas.
+ * A replica keeps a snapshot for each place, and each snapshot has all lists. So from feature level 10 on, the number
+ * of places is limited: beyond it, one is merged into the next (`merging.ts`). All replicas merge the same places.
  */
 export class Segments {
   /**

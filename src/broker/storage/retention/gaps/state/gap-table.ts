@@ -46,7 +46,10 @@ import { thinned } from './thinned.ts';
 
 type Thin = CommandsIn<typeof GAP_COMMANDS>;
 
-/** The moment matters only for dead letters, and their gaps do not depend on it. */
+/**
+ * Backlogs are found for a `Moment`, which decides only which dead letters are still kept. Gaps do not depend on that,
+ * so any moment will do.
+ */
 const ANY_MOMENT: Moment = { logTimeMs: 0, upTo: 0 };
 
 export interface GapSources extends Removals {
