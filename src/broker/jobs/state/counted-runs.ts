@@ -15,17 +15,19 @@ export class CountedRuns extends OffsetRuns {
   override countBelow(offset: number): number {
     if (offset <= this.first) return 0;
     const block = Math.floor(offset / BLOCK);
-    let count = this.#countWithin(block * BLOCK, offset);
+    let count = this.countBetween(block * BLOCK, offset);
     for (const row of this.#blocks.between(0, block)) count += row[COUNT] as number;
     return count;
   }
 
-  override add(from: number, to: number): void {
-    super.add(from, to);
-    for (let block = Math.floor(from / BLOCK); block * BLOCK < to; block++) {
-      const added = Math.min(to, (block + 1) * BLOCK) - Math.max(from, block * BLOCK);
+  override add(from: number, to: number): number {
+    for (let block = Math.floor(from / BLOCK); from < to && block * BLOCK < to; block++) {
+      const start = Math.max(from, block * BLOCK);
+      const end = Math.min(to, (block + 1) * BLOCK);
+      const added = end - start - this.countBetween(start, end);
       this.#blocks.set([block, (this.#blocks.get(block, COUNT) ?? 0) + added]);
     }
+    return super.add(from, to);
   }
 
   override delete(offset: number): boolean {
@@ -34,24 +36,16 @@ export class CountedRuns extends OffsetRuns {
     return wasThere;
   }
 
-  override deleteBelow(offset: number): void {
-    if (offset <= this.first) return;
-    super.deleteBelow(offset);
+  override deleteBelow(offset: number): number {
+    if (offset <= this.first) return 0;
+    const deleted = super.deleteBelow(offset);
     this.#blocks.deleteBelow(Math.floor(offset / BLOCK));
     this.#recount(Math.floor(offset / BLOCK));
+    return deleted;
   }
 
   #recount(block: number): void {
     if (this.#blocks.has(block))
-      this.#blocks.update(block, COUNT, this.#countWithin(block * BLOCK, (block + 1) * BLOCK));
-  }
-
-  #countWithin(from: number, to: number): number {
-    let count = 0;
-    for (const [start, end] of this.runs(from)) {
-      if (start >= to) break;
-      count += Math.min(end, to) - Math.max(start, from);
-    }
-    return count;
+      this.#blocks.update(block, COUNT, this.countBetween(block * BLOCK, (block + 1) * BLOCK));
   }
 }

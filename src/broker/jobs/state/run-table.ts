@@ -64,10 +64,7 @@ export class RunTable implements LargeStateTable {
 
   /** Adds the offsets [from, to). Some of them may be in the table already. */
   addRun(place: PopQueueAddress, from: number, to: number): void {
-    this.#change(this.#rows.get(keyOf(place)) ?? this.#newRow(place), (offsets) => {
-      for (let start = offsets.firstMissing(from); start < to; start = offsets.firstMissing(start))
-        offsets.add(start, Math.min(to, offsets.firstFrom(start)));
-    });
+    this.#change(this.#rows.get(keyOf(place)) ?? this.#newRow(place), (offsets) => offsets.add(from, to));
   }
 
   deleteFrom(place: PopQueueAddress, offset: number): void {

@@ -42,15 +42,20 @@ export class OffsetRuns {
     return this.firstFrom(offset) === offset;
   }
 
-  /** Takes a step for each run that begins below the offset. */
-  countBelow(offset: number): number {
-    if (offset <= this.first) return 0;
+  /** Number of offsets in [from, to). It takes a step for each run there. */
+  countBetween(from: number, to: number): number {
+    if (this.firstFrom(from) >= to) return 0;
+
     let count = 0;
-    for (const [start, end] of this.runs()) {
-      if (start >= offset) break;
-      count += Math.min(end, offset) - start;
+    for (const [start, end] of this.runs(from)) {
+      if (start >= to) break;
+      count += Math.min(end, to) - Math.max(start, from);
     }
     return count;
+  }
+
+  countBelow(offset: number): number {
+    return this.#size === 0 ? 0 : this.countBetween(0, offset);
   }
 
   /** The first offsets from `from` on: at most `count`, within a range of `span` offsets. */
@@ -78,14 +83,20 @@ export class OffsetRuns {
       for (let offset = Math.max(start, from); offset < end; offset++) yield offset;
   }
 
-  /** Adds [from, to), of which none is in the set. */
-  add(from: number, to: number): void {
-    if (from >= to) return;
+  /** Adds [from, to). @returns how many of these offsets were missing */
+  add(from: number, to: number): number {
+    if (from >= to) return 0;
     const rows = this.#rows;
-    const nextEnd = rows.keyFrom(to + 1);
-    rows.set([rows.get(nextEnd, START) === to ? nextEnd : to, rows.get(from, START) ?? from]);
-    rows.delete(from);
-    this.#size += to - from;
+    const added = to - from - this.countBetween(from, to);
+
+    // The new run takes the place of all runs that it overlaps or touches.
+    const start = Math.min(from, rows.get(rows.keyFrom(from), START) ?? from);
+    const end = this.firstMissing(to);
+    rows.set([end, start]);
+    for (let key = rows.keyFrom(from); key < end; key = rows.keyFrom(key)) rows.delete(key);
+
+    this.#size += added;
+    return added;
   }
 
   /** @returns whether it was there */
@@ -101,12 +112,25 @@ export class OffsetRuns {
     return true;
   }
 
-  deleteBelow(offset: number): void {
+  /** @returns how many offsets were deleted */
+  deleteBelow(offset: number): number {
+    const deleted = this.countBelow(offset);
+    if (deleted === 0) return 0;
+
     const rows = this.#rows;
-    this.#size -= this.countBelow(offset);
+    this.#size -= deleted;
     rows.deleteBelow(offset + 1);
     if (this.first < offset) rows.update(rows.keyFrom(offset), START, offset);
+    return deleted;
   }
+}
+
+/** The offsets of a copy(), ascending. */
+export function offsetsOfCopy(copy: Float64Array): number[] {
+  const offsets: number[] = [];
+  for (let at = 0; at < copy.length; at += 2)
+    for (let offset = copy[at + START] as number; offset < (copy[at] as number); offset++) offsets.push(offset);
+  return offsets;
 }
 
 /** Without the functions that change the set. */

@@ -9,6 +9,7 @@ import type { AppliedEntry } from '../../../../replica/types.ts';
 import { LevelOf } from '../../../admin/settings/state/feature-level.ts';
 import { copyWithoutTopic, removeTopicOfGroups, type WithoutTopic } from '../../../admin/topics/state/topic-keys.ts';
 import { type QueueState, queueKey, type TopicState, type Topics } from '../../../admin/topics/state/topics.ts';
+import { OffsetRuns, offsetsOfCopy, type ReadonlyRuns } from '../../../jobs/pop/state/offset-runs.ts';
 import { StateLimits } from '../../../limits.ts';
 import type { DeliveryReference } from '../../../sending/references/state/delivery.ts';
 import type { CommandsIn } from '../../../state/command.ts';
@@ -27,7 +28,6 @@ import {
 import { type GroupState, type Groups, type OffsetListener, ownership } from '../../groups/state/groups.ts';
 import type { RETRY_COMMANDS } from './commands.ts';
 import type { DeadLetterReasons } from './dead-letter-reasons.ts';
-import { OffsetRanges } from './offset-ranges.ts';
 
 /** Delays references until they are due (implemented by Timers). */
 interface ReferenceDeferral {
@@ -83,7 +83,7 @@ export const isSendBack = (command: PlainCommand): command is SendBackCommand =>
 
 const OK = 0;
 const NONE: readonly number[] = [];
-const offsetsIn = ({ size }: OffsetRanges): number => size;
+const offsetsIn = ({ size }: OffsetRuns): number => size;
 
 /** Copies a list [group, references…] for each group, sorted by name. */
 function* copyByGroup<T>(
@@ -99,7 +99,7 @@ function* copyByGroup<T>(
   return CapturedTable.ofList(lists);
 }
 
-function* copySentBack(group: string, queues: ReadonlyMap<number, OffsetRanges>, budget: Budget): Task<CapturedTable> {
+function* copySentBack(group: string, queues: ReadonlyMap<number, OffsetRuns>, budget: Budget): Task<CapturedTable> {
   const unsorted = new Float64Array([...queues.keys()]);
   const copies = yield* mapInSteps(budget, queues.values(), (offsets) => offsets.copy());
 
@@ -109,7 +109,7 @@ function* copySentBack(group: string, queues: ReadonlyMap<number, OffsetRanges>,
     out.list(1 + rows.length);
     out.value(group);
     for (const [at, offsets] of rows.entries()) {
-      const values = [keys[at], ...offsets.offsets()];
+      const values = [keys[at], ...offsetsOfCopy(offsets)];
       out.value(values, 2 * values.length);
       if (out.shouldYield()) yield;
     }
@@ -145,9 +145,9 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   readonly name = 'retries';
   readonly #tables: Tables;
   /** By group, then by queue key: offsets at or above the committed one. */
-  #sentBack = new Map<string, Map<number, OffsetRanges>>();
+  #sentBack = new Map<string, Map<number, OffsetRuns>>();
   #sentBackCount = 0;
-  readonly #prepared = new PreparedDrop<WithoutTopic<OffsetRanges>>();
+  readonly #prepared = new PreparedDrop<WithoutTopic<OffsetRuns>>();
   /** By group, then by offset in its dead-letter queue. */
   readonly #marks = new Map<string, SortedRows>();
   #markCount = 0;
@@ -159,11 +159,11 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   /** Whether any of the `count` offsets from `offset` on was sent back. */
   isSentBack(group: string, key: number, offset: number, count = 1): boolean {
     const offsets = this.#sentBack.get(group)?.get(key);
-    return offsets?.overlaps(offset, offset + count) === true;
+    return offsets !== undefined && offsets.firstFrom(offset) < offset + count;
   }
 
   /** The offsets of a queue that were sent back, from the committed one on. */
-  sentBackIn(group: string, key: number): Pick<OffsetRanges, 'between'> | undefined {
+  sentBackIn(group: string, key: number): ReadonlyRuns | undefined {
     return this.#sentBack.get(group)?.get(key);
   }
 
@@ -278,7 +278,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     entry: AppliedEntry,
     placed: PlacedReferences,
   ): CommandResult {
-    const own = new OffsetRanges();
+    const own = new OffsetRuns();
     const areAllNew = messages.every(([offset], i) => {
       const { count, topicId, queueId } = placed.references[i] as DeliveryReference;
       if (offset < committed || this.isSentBack(group, key, offset, count)) return false;
@@ -314,8 +314,8 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   }
 
   #remember(group: string, key: number, offset: number, count: number): void {
-    const queues = this.#sentBack.get(group) ?? new Map<number, OffsetRanges>();
-    const offsets = queues.get(key) ?? new OffsetRanges();
+    const queues = this.#sentBack.get(group) ?? new Map<number, OffsetRuns>();
+    const offsets = queues.get(key) ?? new OffsetRuns();
     this.#sentBack.set(group, queues);
     queues.set(key, offsets);
 

@@ -8,7 +8,7 @@ test('counts by blocks agree with counts by runs', () => {
   const [counted, plain] = [new CountedRuns(), new OffsetRuns()];
   for (let step = 0; step < 2_000; step++) {
     const from = prng.between(0, 40_000);
-    const to = Math.min(from + prng.pick([1, 1, 7, 9_000]), plain.firstFrom(from));
+    const to = from + prng.pick([1, 1, 1, 1, 7, 7, 7, 5_000]);
     const kind = prng.between(0, 50);
     for (const runs of [counted, plain]) {
       if (kind === 0) runs.deleteBelow(from);

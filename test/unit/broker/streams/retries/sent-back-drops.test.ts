@@ -3,7 +3,7 @@ import { entryOf, prepare, stateWith, times } from '../../../../../bench/turns/s
 import { atOnce, NO_LIMIT } from '../../../../../src/base/task.ts';
 import { copyWithoutTopic } from '../../../../../src/broker/admin/topics/state/topic-keys.ts';
 import { queueKey, type TopicState } from '../../../../../src/broker/admin/topics/state/topics.ts';
-import { OffsetRanges } from '../../../../../src/broker/streams/retries/state/offset-ranges.ts';
+import { OffsetRuns } from '../../../../../src/broker/jobs/pop/state/offset-runs.ts';
 
 const QUEUES = 8_000;
 const DELETE = { type: 'topicDelete', name: 't0' } as const;
@@ -44,7 +44,7 @@ test('a deletion does not use what was prepared for another entry', () => {
 
 test('the preparation counts offsets, since they are what is limited', () => {
   const state = stateWith(1, QUEUES);
-  const offsets = new OffsetRanges();
+  const offsets = new OffsetRuns();
   offsets.add(0, 3);
   const table = new Map([
     ['g', new Map(times(QUEUES, (queueId) => [queueKey(1 + (queueId % 2), queueId), offsets] as const))],

@@ -1,5 +1,4 @@
 import type { ReadonlyRuns } from '../../../../jobs/pop/state/offset-runs.ts';
-import type { OffsetRanges } from '../../../../streams/retries/state/offset-ranges.ts';
 import type { Gaps } from './gaps.ts';
 
 /**
@@ -8,7 +7,7 @@ import type { Gaps } from './gaps.ts';
 export interface Passed {
   readonly gaps: Gaps;
   readonly removed: ReadonlyRuns | undefined;
-  readonly sentBack?: Pick<OffsetRanges, 'between'> | undefined;
+  readonly sentBack?: ReadonlyRuns | undefined;
 }
 
 /**
@@ -29,6 +28,9 @@ export function countLeft(from: number, to: number, { gaps, removed, sentBack }:
     }
   }
 
-  for (const [start, end] of sentBack?.between(from, to) ?? []) passed += countLeft(start, end, { gaps, removed });
+  for (const [start, end] of sentBack?.runs(from) ?? []) {
+    if (start >= to) break;
+    passed += countLeft(Math.max(from, start), Math.min(to, end), { gaps, removed });
+  }
   return to - from - passed;
 }

@@ -1,10 +1,10 @@
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { atOnce, NO_LIMIT } from '../../../../../../../src/base/task.ts';
+import { OffsetRuns } from '../../../../../../../src/broker/jobs/pop/state/offset-runs.ts';
 import { CountedRuns } from '../../../../../../../src/broker/jobs/state/counted-runs.ts';
 import { countLeft } from '../../../../../../../src/broker/storage/retention/gaps/state/count-left.ts';
 import { Gaps } from '../../../../../../../src/broker/storage/retention/gaps/state/gaps.ts';
-import { OffsetRanges } from '../../../../../../../src/broker/streams/retries/state/offset-ranges.ts';
 
 /** They cross a block of CountedRuns. */
 const OFFSETS = Array.from({ length: 32 }, (_, at) => 4_080 + at);
@@ -25,7 +25,7 @@ test('an offset is subtracted once, in however many of gaps, removed jobs and se
     offset,
     (deleted, removals, sendBacks, from, to) => {
       const removed = removals === null ? undefined : new CountedRuns();
-      const sentBack = sendBacks === null ? undefined : new OffsetRanges();
+      const sentBack = sendBacks === null ? undefined : new OffsetRuns();
       for (const at of removals ?? []) removed?.add(at, at + 1);
       for (const at of sendBacks ?? []) sentBack?.add(at, at + 1);
 
