@@ -1,3 +1,4 @@
+import { Roster, type RosterEntry } from '../../base/roster.ts';
 import type { Clock } from '../../io/clock.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { DeadlineTimer } from '../waiting/deadline-timer.ts';
@@ -5,9 +6,11 @@ import { DeadlineTimer } from '../waiting/deadline-timer.ts';
 export const timedOut = (timeoutMs: number): LedgerError =>
   new LedgerError('DEADLINE_EXCEEDED', `a handler took longer than consumeTimeoutMs ${timeoutMs}`);
 
-/** A running handler call; `watchedMs` is when watching began. */
+/** A running handler call. Only ConsumeTimeouts uses these fields. */
 export interface WatchedCall {
+  /** When watching began. */
   watchedMs: number;
+  watchEntry: RosterEntry<WatchedCall> | null;
 }
 
 /**
@@ -20,7 +23,7 @@ export class ConsumeTimeouts<Call extends WatchedCall> {
   readonly #timeoutMs: number;
   readonly #onTimeout: (call: Call) => void;
   /** Oldest first. At most `concurrency`. */
-  readonly #calls = new Set<Call>();
+  readonly #calls = new Roster<WatchedCall>();
   #timer: DeadlineTimer | null = null;
   #closed = false;
 
@@ -35,12 +38,13 @@ export class ConsumeTimeouts<Call extends WatchedCall> {
     // A handler may close its own client and still be running afterwards.
     if (this.#timeoutMs === 0 || this.#closed) return;
     call.watchedMs = this.#clock.monotonicMs();
-    this.#calls.add(call);
+    this.forget(call);
+    call.watchEntry = this.#calls.add(call);
     this.#arm();
   }
 
   forget(call: Call): void {
-    this.#calls.delete(call);
+    this.#calls.remove(call.watchEntry);
   }
 
   close(): void {
@@ -51,9 +55,9 @@ export class ConsumeTimeouts<Call extends WatchedCall> {
   }
 
   #arm(): void {
-    const oldest = this.#calls.values().next();
-    if (this.#timer !== null || oldest.done === true) return;
-    const leftMs = oldest.value.watchedMs + this.#timeoutMs - this.#clock.monotonicMs();
+    const oldest = this.#calls.head;
+    if (this.#timer !== null || oldest === null) return;
+    const leftMs = oldest.item.watchedMs + this.#timeoutMs - this.#clock.monotonicMs();
     this.#timer = new DeadlineTimer(this.#clock, leftMs, (now) => {
       this.#timer = null;
       this.#look(now);
@@ -61,10 +65,10 @@ export class ConsumeTimeouts<Call extends WatchedCall> {
   }
 
   #look(now: number): void {
-    for (const call of this.#calls) {
-      if (call.watchedMs + this.#timeoutMs > now) break;
-      this.#calls.delete(call);
-      this.#onTimeout(call);
+    for (let oldest = this.#calls.head; oldest !== null; oldest = this.#calls.head) {
+      if (oldest.item.watchedMs + this.#timeoutMs > now) break;
+      this.#calls.remove(oldest);
+      this.#onTimeout(oldest.item as Call);
     }
     this.#arm();
   }

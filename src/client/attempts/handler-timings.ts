@@ -1,4 +1,5 @@
 import { channel } from 'node:diagnostics_channel';
+import { Roster, type RosterEntry } from '../../base/roster.ts';
 import type { Clock, Timer } from '../../io/clock.ts';
 import type { ReceivedMessage } from '../messages/message.ts';
 import type { MessageQueue } from '../messages/message-queue.ts';
@@ -22,6 +23,8 @@ export interface HandlerCall {
   startedMs: number;
   /** The call was already reported as slow while it ran. */
   notified: boolean;
+  /** Among the calls that may become slow. */
+  slowEntry: RosterEntry<HandlerCall> | null;
 }
 
 interface Counts {
@@ -45,7 +48,7 @@ export class HandlerTimings {
   readonly #onSlow: (slow: SlowHandler) => void;
   readonly #topics = new Map<string, Counts>();
   /** Calls that returned a promise, oldest first. At most `concurrency`. */
-  readonly #running = new Set<HandlerCall>();
+  readonly #running = new Roster<HandlerCall>();
   #timer: Timer | null = null;
   #closed = false;
   #endedMs = 0;
@@ -74,12 +77,12 @@ export class HandlerTimings {
   running(call: HandlerCall): void {
     // A handler may close its own client and still be running afterwards.
     if (this.#slowMs === 0 || this.#closed) return;
-    this.#running.add(call);
+    call.slowEntry = this.#running.add(call);
     this.#timer ??= this.#clock.setTimer(this.#slowMs, () => this.#look());
   }
 
   end(call: HandlerCall, failed: boolean): void {
-    this.#running.delete(call);
+    this.#running.remove(call.slowEntry);
     this.#endedMs = this.#clock.monotonicMs();
     const durationMs = this.#endedMs - call.startedMs;
     const { queue } = call.queue;
@@ -126,13 +129,14 @@ export class HandlerTimings {
   #look(): void {
     this.#timer = null;
     const nowMs = this.#clock.monotonicMs();
-    for (const call of this.#running) {
+    for (let oldest = this.#running.head; oldest !== null; oldest = this.#running.head) {
+      const call = oldest.item;
       const durationMs = nowMs - call.startedMs;
       if (durationMs < this.#slowMs) {
         this.#timer ??= this.#clock.setTimer(this.#slowMs - durationMs, () => this.#look());
         return;
       }
-      this.#running.delete(call);
+      this.#running.remove(oldest);
       call.notified = true;
       this.#notify(call, durationMs, true);
     }

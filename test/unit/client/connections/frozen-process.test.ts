@@ -79,7 +79,10 @@ describe('a process that was frozen beyond its deadlines', () => {
     const clock = new ManualClock();
     const late: object[] = [];
     const timeouts = new ConsumeTimeouts(clock, 1_000, (call) => late.push(call));
-    const [answered, hung] = [{ watchedMs: 0 }, { watchedMs: 0 }];
+    const [answered, hung] = [
+      { watchedMs: 0, watchEntry: null },
+      { watchedMs: 0, watchEntry: null },
+    ];
     for (const call of [answered, hung]) timeouts.watch(call);
     clock.block(FROZEN_MS);
     clock.setTimer(1, () => timeouts.forget(answered));
