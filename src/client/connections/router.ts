@@ -29,6 +29,8 @@ export interface KnownTopic {
   readonly route: TopicRoute;
   /** All configured queues in the stable order of selectors. */
   readonly queues: readonly MessageQueue[];
+  /** The router has a newer route. Until then, a caller that keeps this one need not look the topic up again. */
+  isReplaced: boolean;
 }
 
 export interface RouterOptions {
@@ -50,6 +52,8 @@ export class Router {
   readonly #connections: Connections;
   readonly #options: RouterOptions;
   readonly #brokers = new Map<string, BrokerRoute>();
+  /** The results of leader(), each until the route of its broker group or any link changes. */
+  readonly #leaders = new Map<string, Link>();
   readonly #topics = new Map<string, KnownTopic>();
   /** Topics that were requested. Each refresh asks for them again. */
   readonly #wanted = new Set<string>();
@@ -112,10 +116,15 @@ export class Router {
 
   /** The link to the leader, ready or not; null if the leader is unknown. */
   leader(brokerName: string): Link | null {
+    const known = this.#leaders.get(brokerName);
+    if (known?.ready) return known;
+
     const route = this.#brokers.get(brokerName);
-    if (route === undefined || route.leader === 0) return null;
-    const endpoint = route.replicas.find(({ replicaId }) => replicaId === route.leader)?.endpoint;
-    return endpoint === undefined ? null : this.#connections.to(endpoint);
+    const endpoint = route === undefined || route.leader === 0 ? undefined : leaderEndpointOf(route);
+    if (endpoint === undefined) return null;
+    const link = this.#connections.to(endpoint);
+    this.#leaders.set(brokerName, link);
+    return link;
   }
 
   /** The link to one replica, ready or not; null when no route names it. */
@@ -197,7 +206,7 @@ export class Router {
 
   #newSiteChoice(): SiteChoice {
     const overrule = (route: BrokerRoute): void => {
-      this.#brokers.delete(route.brokerName);
+      this.#forgetBroker(route.brokerName);
       this.merge({ brokers: [route], topics: [] });
     };
     const ports = { clock: this.#io.clock, connections: this.#connections, seeds: this.#options.seeds, overrule };
@@ -500,8 +509,13 @@ export class Router {
       const known = answer.brokers.some((broker) => broker.brokerName === brokerName);
       if (known || placed.some((place) => place.brokerName === brokerName)) continue;
       const isConnected = replicas.some(({ endpoint }) => this.#connections.to(endpoint).ready);
-      if (!isConnected || brokerName === answering) this.#brokers.delete(brokerName);
+      if (!isConnected || brokerName === answering) this.#forgetBroker(brokerName);
     }
+  }
+
+  #forgetBroker(brokerName: string): void {
+    this.#brokers.delete(brokerName);
+    this.#leaders.delete(brokerName);
   }
 
   /** Merges newer routes into the known ones. */
@@ -513,6 +527,7 @@ export class Router {
       const merged = known === undefined ? broker : mergedRoute(known, broker);
       if (merged === known) continue;
       this.#brokers.set(broker.brokerName, merged);
+      this.#leaders.delete(broker.brokerName);
       const former = known === undefined ? undefined : leaderEndpointOf(known);
       if (former !== undefined && former !== leaderEndpointOf(merged)) this.#connections.deposed(former);
       for (const { replicaId, endpoint } of merged.replicas)
@@ -530,7 +545,8 @@ export class Router {
       // latest answer wins.
       const old = known?.route.topicId === route.topicId ? known.route : undefined;
       if (old !== undefined && old.version >= route.version) continue;
-      this.#topics.set(route.topic, { route, queues: configuredQueues(route) });
+      if (known !== undefined) known.isReplaced = true;
+      this.#topics.set(route.topic, { route, queues: configuredQueues(route), isReplaced: false });
       changedTopics.push(route.topic);
     }
 
@@ -540,6 +556,7 @@ export class Router {
   }
 
   #brokersChanged(): void {
+    this.#leaders.clear();
     this.#listeners.notify([], true);
   }
 

@@ -46,7 +46,7 @@ export function producerTo(
 ): Producer {
   const placement = [...leaders.keys()].map((brokerName) => ({ brokerName, queues }));
   const route = { topic: 't', topicId: 1, version: 1, perm: 6, messageType: 'normal', placement } as const;
-  const known: KnownTopic = { route, queues: configuredQueues(route) };
+  const known: KnownTopic = { route, queues: configuredQueues(route), isReplaced: false };
   const router: Routes = {
     topic: (name) => (name === unrouted ? undefined : known),
     findToSend: (name) => (name === unrouted ? new Promise(() => undefined) : Promise.resolve(known)),
