@@ -46,6 +46,8 @@ export interface LeaderRequestOptions {
   readonly followUp?: (error: LedgerError, key: RequestKey) => Promise<void>;
   /** For a followUp that repeats the request. */
   readonly key?: RequestKey;
+  /** It differs from a request that a broker has accepted only in numbers that the client has chosen itself. */
+  readonly isChecked?: boolean;
 }
 
 /**
@@ -177,12 +179,13 @@ export class ClientCore {
     op: O,
     body: Requests[O],
     timeoutMs: number,
-    { sent, final, goesOn, staysOpen }: LeaderRequestOptions,
+    { sent, final, goesOn, staysOpen, isChecked }: LeaderRequestOptions,
     key: RequestKey | null,
   ): Promise<Reply<O>> {
-    checkRequest(op, body);
+    if (isChecked !== true) checkRequest(op, body);
     const { clock, random } = this.io;
-    let deadlineAt = clock.monotonicMs() + timeoutMs;
+    const beganMs = clock.monotonicMs();
+    let deadlineAt = beganMs + timeoutMs;
     let failure: LedgerError | null = null;
     /** Of an attempt that may have changed something. A later BUSY must not hide it, because BUSY denies any change. */
     let doubt: LedgerError | null = null;
@@ -194,7 +197,7 @@ export class ClientCore {
       return timeoutMs;
     };
     for (let attempt = 0; ; attempt++) {
-      const nowMs = clock.monotonicMs();
+      const nowMs = attempt === 0 ? beganMs : clock.monotonicMs();
       if (nowMs >= deadlineAt && goesOn?.() === true) deadlineAt = nowMs + timeoutMs;
       const leftMs = deadlineAt - nowMs;
       if (this.isClosed) throw new LedgerError('CLOSED');
@@ -240,7 +243,8 @@ export class ClientCore {
           new LedgerError('NOT_LEADER', `${link.endpoint} did not answer before another replica became the leader`),
         );
       });
-      answer.finally(forget).then(resolve, reject);
+      answer.then(forget, forget);
+      answer.then(resolve, reject);
     });
   }
 
@@ -292,7 +296,8 @@ function withWaitLimit<B extends object>(op: RequestOp, body: B, leftMs: number)
   if (!('waitMs' in body)) return body;
   // Without any time, a wait for a result would bypass its window.
   const leastMs = isWait(op, body) ? 1 : 0;
-  return { ...body, waitMs: Math.max(leastMs, Math.min(body.waitMs as number, Math.ceil(leftMs - ANSWER_GRACE_MS))) };
+  const waitMs = Math.max(leastMs, Math.min(body.waitMs as number, Math.ceil(leftMs - ANSWER_GRACE_MS)));
+  return waitMs === body.waitMs ? body : { ...body, waitMs };
 }
 
 /**

@@ -9,6 +9,7 @@ import type { PopSettings } from './pop-settings.ts';
 import { MAX_POPS, NEAR_POPS, PopShares } from './pop-shares.ts';
 import type { PopSource } from './pop-source.ts';
 import { PoppedMessage } from './popped-message.ts';
+import type { TurnEnd } from './turn-end.ts';
 
 /** A pop that gets all it asked for indicates a backlog. A pop for one message would always do so. */
 const MIN_SHARE = 2;
@@ -25,6 +26,7 @@ const MAX_SPARE_POPS = 1_024;
 const FAILED_BACKOFF = { baseMs: 100, factor: 2, capMs: 5_000, jitter: true } as const;
 
 export interface FetcherPorts {
+  readonly turnEnd: TurnEnd;
   /** As PopSource.pop(). */
   pop(source: PopSource, maxMessages: number, waitMs: number): Promise<PoppedMessage[] | null>;
   isPaused(topic: string): boolean;
@@ -70,7 +72,7 @@ export class PopFetcher {
   readonly #ports: FetcherPorts;
   readonly #leaders: LeaderWatch;
   /** The source that has popped last is last. */
-  readonly #feeds = new Map<PopSource, Feed>();
+  #feeds: Feed[] = [];
   /** Sum over the feeds. */
   #claimed = 0;
   #isDue = false;
@@ -92,58 +94,74 @@ export class PopFetcher {
   /** Pops from these sources from now on, and from no others. Call it after each change of a route or link. */
   follow(sources: readonly PopSource[]): void {
     const current = new Set(sources);
-    for (const source of this.#feeds.keys()) if (!current.has(source)) this.#feeds.delete(source);
-    for (const source of sources) {
-      if (this.#feeds.has(source)) continue;
-      const idlePause = new IdlePause(this.#core.io);
-      this.#feeds.set(source, {
-        source,
-        idlePause,
-        flow: 'idle',
-        pops: 0,
-        asked: 0,
-        claimed: 0,
-        shares: new PopShares(),
-        fullPops: 0,
-        isResting: false,
-        failures: 0,
-      });
-    }
+    const kept = this.#feeds.filter(({ source }) => current.has(source));
+    const added = current.difference(new Set(kept.map(({ source }) => source)));
+    this.#feeds = [...kept, ...Array.from(added, (source) => this.#newFeed(source))];
     this.#leaders.follow(new Set(sources.map(({ brokerName }) => brokerName)));
     this.#popAll();
   }
 
+  #newFeed(source: PopSource): Feed {
+    return {
+      source,
+      idlePause: new IdlePause(this.#core.io),
+      flow: 'idle',
+      pops: 0,
+      asked: 0,
+      claimed: 0,
+      shares: new PopShares(),
+      fullPops: 0,
+      isResting: false,
+      failures: 0,
+    };
+  }
+
+  #follows({ source }: Feed): boolean {
+    return this.#feeds.some((feed) => feed.source === source);
+  }
+
   /** More pops may be possible. They are sent at the end of the turn, so that handlers which end together share one. */
   wake(): void {
-    if (this.#isDue || this.#feeds.size === 0) return;
+    if (this.#isDue || this.#feeds.length === 0) return;
     this.#isDue = true;
-    this.#core.io.clock.defer(() => {
+    this.#ports.turnEnd.defer(() => {
       this.#isDue = false;
       this.#popAll();
     });
   }
 
   #popAll(): void {
-    for (let round = 0; round < MAX_POPS && this.#handlers.wanted > 0; round++) {
-      const feeds = [...this.#feeds.values()].filter(({ source }) => !this.#ports.isPaused(source.topic));
-      const flowing = feeds.filter(({ flow }) => flow !== 'idle').length;
-      const backlogs = feeds.filter(({ flow }) => flow === 'backlog').length;
-      let hasPopped = false;
-      for (const feed of feeds) {
-        if (!this.#mayPop(feed)) continue;
-        const next = feed.flow === 'backlog' ? this.#nextOfBacklog(feed, backlogs) : this.#nextWaiting(feed, flowing);
-        if (next.count <= 0) continue;
-        hasPopped = true;
-        this.#feeds.delete(feed.source);
-        this.#feeds.set(feed.source, feed);
-        void this.#pop(feed, next);
-      }
-      if (!hasPopped) return;
+    let rounds = 0;
+    while (rounds < MAX_POPS && this.#popRound()) rounds++;
+  }
+
+  /** Sends at most one pop for each source. @returns whether it has sent any */
+  #popRound(): boolean {
+    if (!this.#feeds.some((feed) => this.#hasFreePop(feed)) || this.#handlers.wanted <= 0) return false;
+
+    const feeds = this.#feeds.filter(({ source }) => !this.#ports.isPaused(source.topic));
+    const flowing = feeds.filter(({ flow }) => flow !== 'idle').length;
+    const backlogs = feeds.filter(({ flow }) => flow === 'backlog').length;
+    const served: Feed[] = [];
+    for (const feed of feeds) {
+      if (!this.#mayPop(feed)) continue;
+      const next = feed.flow === 'backlog' ? this.#nextOfBacklog(feed, backlogs) : this.#nextWaiting(feed, flowing);
+      if (next.count <= 0) continue;
+
+      served.push(feed);
+      void this.#pop(feed, next);
     }
+
+    if (this.#feeds.length > 1) this.#feeds = [...new Set(this.#feeds).difference(new Set(served)), ...served];
+    return served.length > 0;
+  }
+
+  #hasFreePop(feed: Feed): boolean {
+    return !feed.isResting && feed.pops < this.#maxPops(feed);
   }
 
   #mayPop(feed: Feed): boolean {
-    if (feed.isResting || feed.pops >= this.#maxPops(feed)) return false;
+    if (!this.#hasFreePop(feed)) return false;
     return (this.#settings.ordered ? this.#handlers.freeHandlers : this.#handlers.wanted) > this.#claimed;
   }
 
@@ -195,7 +213,7 @@ export class PopFetcher {
   async #pop(feed: Feed, next: NextPop): Promise<void> {
     const count = Math.min(next.count, this.#settings.maxMessagesForHandlers);
     const isBacklog = feed.flow === 'backlog';
-    const release = isBacklog && this.#feeds.size > 1 ? this.#claim(feed, count) : null;
+    const release = isBacklog && this.#feeds.length > 1 ? this.#claim(feed, count) : null;
     if (feed.pops > 0) this.#core.sparePops++;
     feed.pops++;
     feed.asked += count;
@@ -216,10 +234,13 @@ export class PopFetcher {
     const { source } = feed;
     let popped: PoppedMessage[] | null;
     // Expired and filtered messages do not move the rotation on: each of them would wait for a job of another source.
-    do popped = await this.#timedPop(source, count, 0);
-    while (
+    do {
+      const askedMs = this.#core.io.clock.monotonicMs();
+      popped = await this.#ports.pop(source, count, 0);
+      this.#timed(askedMs, 0);
+    } while (
       popped?.length === 0 &&
-      this.#feeds.has(source) &&
+      this.#follows(feed) &&
       !this.#ports.isPaused(source.topic) &&
       this.#handlers.wanted > 0
     );
@@ -234,8 +255,8 @@ export class PopFetcher {
 
   async #popWaiting(feed: Feed, count: number, waitMs: number): Promise<void> {
     const askedMs = this.#core.io.clock.monotonicMs();
-    const popped = await this.#timedPop(feed.source, count, waitMs);
-    const hasWaited = feed.shares.answered(this.#core.io.clock.monotonicMs() - askedMs, feed.source.tripMs);
+    const popped = await this.#ports.pop(feed.source, count, waitMs);
+    const hasWaited = feed.shares.answered(this.#timed(askedMs, waitMs), feed.source.tripMs);
     const isFull = popped !== null && this.#isFull(popped, count);
     feed.fullPops = isFull ? feed.fullPops + 1 : 0;
     if (popped === null) {
@@ -246,7 +267,7 @@ export class PopFetcher {
     }
     feed.idlePause.reset();
     // A source that must first pass expired messages would always lose the handlers to another one's backlog.
-    const isPassing = popped.length === 0 && [...this.#feeds.values()].some(({ flow }) => flow === 'backlog');
+    const isPassing = popped.length === 0 && this.#feeds.some(({ flow }) => flow === 'backlog');
     // Had there been a backlog, the pop would not have waited.
     const hasBacklog = isFull && (!hasWaited || feed.fullPops >= SLOW_FULL_POPS || this.#settings.ordered);
     feed.flow = isPassing || hasBacklog ? 'backlog' : 'steady';
@@ -256,13 +277,14 @@ export class PopFetcher {
     else if (!this.#handlers.addAwaited(popped)) feed.flow = 'backlog';
   }
 
-  /** Tells the handlers how slow the broker is. A pop that may wait long for messages does not show that. */
-  async #timedPop(source: PopSource, count: number, waitMs: number): Promise<PoppedMessage[] | null> {
-    const { clock } = this.#core.io;
-    const askedMs = clock.monotonicMs();
-    const popped = await this.#ports.pop(source, count, waitMs);
-    if (waitMs <= AHEAD_MS) this.#handlers.popped(clock.monotonicMs() - askedMs - waitMs);
-    return popped;
+  /**
+   * Tells the handlers how slow the broker is. A pop that may wait long for messages does not show that.
+   * @returns how long the pop that has just been answered took
+   */
+  #timed(askedMs: number, waitMs: number): number {
+    const tookMs = this.#core.io.clock.monotonicMs() - askedMs;
+    if (waitMs <= AHEAD_MS) this.#handlers.popped(tookMs - waitMs);
+    return tookMs;
   }
 
   /** An ordered pop is seldom full, and its source would always lose the handlers to a quicker one. */
@@ -272,16 +294,14 @@ export class PopFetcher {
 
   #failed(feed: Feed, error: unknown): void {
     // A parked pop that ends because the client closes is not a failure. Pops that fail together are one.
-    if (!this.#feeds.has(feed.source) || feed.isResting) return;
+    if (!this.#follows(feed) || feed.isResting) return;
     feed.flow = 'idle';
     this.#rest(feed, backoffMs(FAILED_BACKOFF, feed.failures++, this.#core.io.random));
     this.#settings.onError(error);
   }
 
   #reportSilence(brokerName: string, silentMs: number): void {
-    const hasFailedPop = [...this.#feeds.values()].some(
-      ({ source, failures }) => source.brokerName === brokerName && failures > 0,
-    );
+    const hasFailedPop = this.#feeds.some(({ source, failures }) => source.brokerName === brokerName && failures > 0);
     if (!hasFailedPop)
       this.#settings.onError(silenceError(this.#core.router, this.#settings.group, brokerName, silentMs));
   }

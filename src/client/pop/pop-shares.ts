@@ -27,15 +27,17 @@ const TRIPS = 32;
  */
 export class PopShares {
   count: number = NEAR_POPS;
-  readonly #tripsMs: number[] = [];
+  /** A ring of the last round trips. */
+  readonly #tripsMs: number[] = new Array(TRIPS).fill(Number.POSITIVE_INFINITY);
+  #answers = 0;
 
   /**
    * @param tripMs the part of `tookMs` that the pop did not spend at the leader; 0 if that is not known
    * @returns whether it has waited long there
    */
   answered(tookMs: number, tripMs: number): boolean {
-    if (this.#tripsMs.push(tripMs) > TRIPS) this.#tripsMs.shift();
-    const roundTripMs = Math.min(...this.#tripsMs);
+    this.#tripsMs[this.#answers++ % TRIPS] = tripMs;
+    const roundTripMs = this.#tripsMs.reduce((least, each) => Math.min(least, each));
     const hasWaited = tookMs - roundTripMs >= LONG_WAIT_MS;
     const most = Math.min(MAX_POPS, NEAR_POPS + Math.floor(roundTripMs / TRIP_MS_PER_POP));
     this.count = Math.max(MIN_POPS, Math.min(most, this.count + (hasWaited ? -STEP : STEP)));
