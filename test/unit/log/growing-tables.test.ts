@@ -1,7 +1,5 @@
 import { expect, test } from 'vitest';
 import { FIRST_RING_SLOTS } from '../../../src/base/ring.ts';
-import type { Session } from '../../../src/broker/requests/session.ts';
-import { PendingSends, type SendGather } from '../../../src/broker/sending/produce/pending-sends.ts';
 import { TailChain } from '../../../src/log/tail-chain.ts';
 import { GroupIndex } from '../../../src/raft/group-index.ts';
 
@@ -37,20 +35,4 @@ test('TailChain: knows the log before each group from the last one back', () => 
   for (let at = 1; at <= COUNT; at++) chain.push(at, at + 7, at + 9);
   for (let at = COUNT; at >= 1; at -= 100)
     expect(chain.truncateFrom(at)).toEqual({ checksum: at + 7, logTimeMs: at + 9 });
-});
-
-test('PendingSends: first in, first out, whatever was answered before its rings grew', () => {
-  const pending = new PendingSends(COUNT);
-  const gathers = Array.from({ length: COUNT + 700 }, () => ({}) as SendGather);
-  const push = (at: number): void => pending.push(at, gathers[at] as SendGather, at % 5, at % 3);
-  const takes = (at: number): void => {
-    expect([pending.firstIndex(), pending.firstPart(), pending.firstMode()]).toEqual([at, at % 5, at % 3]);
-    expect(pending.shift()).toBe(gathers[at]);
-  };
-  for (let at = 0; at < 700; at++) push(at);
-  for (let at = 0; at < 700; at++) takes(at);
-  for (let at = 700; at < gathers.length; at++) push(at);
-  expect(pending.isFullFor({} as Session)).toBe(true);
-  for (let at = 700; at < gathers.length; at++) takes(at);
-  expect(pending.size).toBe(0);
 });

@@ -17,11 +17,8 @@ import {
   batchChecksum,
   batchCount,
   batchDelay,
-  batchFirstSequence,
   batchFlags,
   batchHasSequence,
-  batchProducerEpoch,
-  batchProducerId,
   checkBatch,
   DEFERRED_FLAGS,
 } from '../../../protocol/record-batch.ts';
@@ -39,15 +36,13 @@ import { type GuardedOp, guardedRefusal, guardedSendCause, holdersOf, replacemen
 import { needsHold, pendingStepError } from '../delay/clock-wait.ts';
 import { dueOf } from '../delay/state/timers.ts';
 import { halfRefusal } from '../transactions/state/half-batch.ts';
-import { PendingSends, SendGather } from './pending-sends.ts';
+import { type PendingPart, PendingSends, SendGather, type SendReports } from './pending-sends.ts';
 import { RouteCheck } from './route-check.ts';
 import { UncommittedSequences } from './uncommitted-sequences.ts';
 import { UnversionedSenders } from './unversioned-senders.ts';
 
 const HOLD = encodeCommand({ type: 'timerHold' });
 const NO_OFFSET = -1;
-/** Next sequence after a batch that apply may still reject. NaN equals no sequence, so no batch counts as the next. */
-const UNCERTAIN = Number.NaN;
 
 export type RefusedParts = ReadonlyMap<number, LedgerError>;
 /** Why retention has no room for sends; null if it has. */
@@ -69,14 +64,14 @@ export class ProduceService implements Lifecycle {
   #pending: PendingSends;
   readonly #space: SpaceRefusals;
   readonly #onProposed: BatchListener;
-  readonly #explain = (error: number, part: SendPart): string => sendCause(this.#context, errorCodeOf(error), part);
-  readonly #uncommitted = new UncommittedSequences();
+  readonly #reports: SendReports;
+  readonly #uncommitted: UncommittedSequences;
   readonly #unversioned = new UnversionedSenders();
   readonly #routes: RouteCheck;
 
   /** @param onProposed called after a batch was proposed that is meant to enter its queue at apply */
   constructor(context: BrokerContext, space: SpaceRefusals, onProposed: BatchListener) {
-    const { limits } = context;
+    const { clock, limits, metrics } = context;
     this.#space = space;
     this.#onProposed = onProposed;
     this.#context = context;
@@ -87,6 +82,11 @@ export class ProduceService implements Lifecycle {
       knownFlags: BatchFlag.noSequence | DEFERRED_FLAGS,
     };
     this.#pending = new PendingSends(limits.maxPendingSends);
+    this.#reports = {
+      explain: (error, part) => sendCause(context, errorCodeOf(error), part),
+      answered: (arrivedMs, error) => metrics.sendLatencyMs(clock.monotonicMs() - arrivedMs, error),
+    };
+    this.#uncommitted = new UncommittedSequences(context);
     this.#routes = new RouteCheck(context, (batch) => this.isIntact(batch));
   }
 
@@ -164,7 +164,7 @@ export class ProduceService implements Lifecycle {
     let at = 0;
     for (let part = 0; part < request.parts.length; part++) {
       const { topic, sizeBytes } = request.parts[part] as SendPart;
-      const batch = raw.subarray(at, at + sizeBytes);
+      const batch = sizeBytes === raw.length ? raw : raw.subarray(at, at + sizeBytes);
       at += sizeBytes;
 
       if (denied?.parts.has(part) === true) {
@@ -209,15 +209,15 @@ export class ProduceService implements Lifecycle {
   }
 
   #gather(session: Session, requestId: number, parts: readonly SendPart[], guarded: GuardedOp | null): SendGather {
-    const { clock, metrics } = this.#context;
-    const arrivedMs = clock.monotonicMs();
+    const reports = guarded === null ? this.#reports : this.#guardedReports(guarded);
+    return new SendGather(session, requestId, parts, this.#context.clock.monotonicMs(), reports);
+  }
 
-    const explain =
-      guarded === null
-        ? this.#explain
-        : (error: number, part: SendPart) => guardedSendCause(this.#context, errorCodeOf(error), part, guarded);
-    const recordLatency = (error: number): void => metrics.sendLatencyMs(clock.monotonicMs() - arrivedMs, error);
-    return new SendGather(session, requestId, parts, explain, recordLatency);
+  #guardedReports(guarded: GuardedOp): SendReports {
+    return {
+      explain: (error, part) => guardedSendCause(this.#context, errorCodeOf(error), part, guarded),
+      answered: this.#reports.answered,
+    };
   }
 
   #causeOf(refusal: ErrorCode): string {
@@ -282,7 +282,7 @@ export class ProduceService implements Lifecycle {
     const guardFault =
       isGuarded && gather !== null ? guardedRefusal(this.#context, gather.session, guarded, batch) : null;
     if (guardFault !== null) return guardFault;
-    const refusal = this.#deferralRefusal(batch);
+    const refusal = isDeferred ? this.#deferralRefusal(batch) : null;
     if (refusal !== null) return refusal;
 
     const commandRefusal = this.#proposeBefore(batch, guarded);
@@ -293,26 +293,24 @@ export class ProduceService implements Lifecycle {
     if (typeof index === 'string') return refusalCode(index);
 
     this.#routes.proposed(index);
-    const next = sequenced && this.#isNext(queue, batch, index);
     // Apply may refuse a guarded, delayed or half batch whose sequence is right.
     const placed = !isGuarded && !isDeferred;
-    if (next) this.#track(queue, batch, index, placed);
-    metrics.messagesIn(topicName, batchCount(batch, 0), batch.length);
+    if (sequenced) this.#uncommitted.proposed(queue, batch, index, placed);
+    metrics.messagesIn(topic.name, batchCount(batch, 0), batch.length);
     if (!isDeferred) this.#onProposed(queue, index, batch, isGuarded);
     if (gather === null) return null;
 
     const mode = Math.max(request.replication, topic.replication, ReplicationMode.leader);
     // A batch whose sequence apply may reject must wait for apply, or a rejected batch would be acknowledged.
-    const acknowledgesNow = mode === ReplicationMode.leader && next && placed && replica.quorumIsFresh();
-    if (acknowledgesNow) gather.set(part, 0, NO_OFFSET, replica.logTimeMs());
-    else this.#pending.push(index, gather, part, mode);
+    const isCertain = mode === ReplicationMode.leader && sequenced && placed && this.#uncommitted.isLastNext();
+    if (isCertain && replica.quorumIsFresh()) gather.set(part, 0, NO_OFFSET, replica.logTimeMs());
+    else this.#pending.push({ index, gather, part, mode });
     return null;
   }
 
-  /** Rejects a batch that apply would reject, before it is in the log. */
+  /** Rejects a delayed or half batch that apply would reject, before it is in the log. */
   #deferralRefusal(batch: Uint8Array): ErrorCode | null {
     const flag = batchFlags(batch, 0) & DEFERRED_FLAGS;
-    if (flag === 0) return null;
     const { state, replica } = this.#context;
 
     const { limits } = state.timers;
@@ -340,35 +338,12 @@ export class ProduceService implements Lifecycle {
     return typeof index === 'string' ? refusalCode(index) : null;
   }
 
-  #isNext(queue: QueueState, batch: Uint8Array, index: number): boolean {
-    const { state, replica } = this.#context;
-    const producerId = batchProducerId(batch, 0);
-    const known = queue.producers.get(producerId);
-
-    // If the producer's state may be forgotten before this batch is applied, apply may reject the sequence.
-    if (known !== undefined) {
-      const entriesAhead = index - 1 - state.appliedIndex;
-      if (!state.producers.outlasts(known, entriesAhead, replica.logTimeMs())) return false;
-    }
-
-    return this.#uncommitted.isNext(queue, producerId, batchProducerEpoch(batch, 0), batchFirstSequence(batch, 0));
-  }
-
-  #track(queue: QueueState, batch: Uint8Array, index: number, placed: boolean): void {
-    // A batch that apply refuses does not advance the sequence, so later batches must wait for apply's result.
-    const nextSequence = placed ? batchFirstSequence(batch, 0) + batchCount(batch, 0) : UNCERTAIN;
-    this.#uncommitted.proposed(queue, batchProducerId(batch, 0), batchProducerEpoch(batch, 0), nextSequence, index);
-  }
-
   /** Called at apply, in log order. */
   applied({ index, topicId, queueId, body }: AppliedEntry, error: number, baseOffset: number, logTimeMs: number): void {
-    const pending = this.#pending;
     this.#uncommitted.applied(topicId, queueId, index);
-    if (pending.firstIndex() !== index) return;
-
-    const mode = pending.firstMode();
-    const part = pending.firstPart();
-    const gather = pending.shift();
+    if (this.#pending.first?.index !== index) return;
+    const pending = this.#pending.shift();
+    const { gather, part, mode } = pending;
 
     const dropped = error === 0 ? droppedOfOffset(baseOffset) : 0;
     const holders = dropped === 0 ? undefined : holdersOf(this.#context, topicId, body, dropped);
@@ -376,11 +351,11 @@ export class ProduceService implements Lifecycle {
     const isHalf = (batchFlags(body, 0) & BatchFlag.half) !== 0;
     const offset = isHalf ? baseOffset : this.#context.state.shift.shifted(baseOffset);
 
-    if (mode !== ReplicationMode.all || error !== 0) {
-      gather.set(part, error, offset, logTimeMs, holders);
-      return;
-    }
+    if (mode !== ReplicationMode.all || error !== 0) gather.set(part, error, offset, logTimeMs, holders);
+    else this.#answerWhenInSync(pending, offset, logTimeMs, holders);
+  }
 
+  #answerWhenInSync({ index, gather, part }: PendingPart, offset: number, logTimeMs: number, holders?: string): void {
     this.#context.replica.whenAllInSync(index, (ok) => {
       if (ok) gather.set(part, 0, offset, logTimeMs, holders);
       else this.#failInSync(() => gather.set(part, ERRORS.OUTCOME_UNKNOWN.number, NO_OFFSET, logTimeMs));
@@ -413,8 +388,8 @@ export class ProduceService implements Lifecycle {
 
 function* answerUnknown(pending: PendingSends, budget: Budget): Task {
   while (pending.size > 0) {
-    const part = pending.firstPart();
-    pending.shift().set(part, ERRORS.OUTCOME_UNKNOWN.number, NO_OFFSET, 0);
+    const { gather, part } = pending.shift();
+    gather.set(part, ERRORS.OUTCOME_UNKNOWN.number, NO_OFFSET, 0);
     if (budget.shouldYield()) yield;
   }
 }

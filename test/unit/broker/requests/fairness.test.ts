@@ -8,19 +8,19 @@ import { FakeSession } from '../../../tools/support/fake-session.ts';
 test('a client that fills the pending sends leaves capacity for others', () => {
   const pending = new PendingSends(100);
   const [busy, other] = [new FakeSession(), new FakeSession()];
+  const reports = { explain: String, answered: () => undefined };
   let index = 1;
   const fill = (session: FakeSession): number => {
     let taken = 0;
-    for (; !pending.isFullFor(session); taken++)
-      pending.push(
-        index++,
-        new SendGather(session, taken, [{ topic: 'T', queueId: 0, sizeBytes: 1 }], String, () => undefined),
-        0,
-        0,
-      );
+    for (; !pending.isFullFor(session); taken++) {
+      const gather = new SendGather(session, taken, [{ topic: 'T', queueId: 0, sizeBytes: 1 }], 0, reports);
+      pending.push({ index: index++, gather, part: 0, mode: 0 });
+    }
     return taken;
   };
   expect([fill(busy), fill(other)]).toEqual([90, 10]);
+  for (let i = 0; i < 5; i++) pending.shift();
+  expect([fill(busy), fill(other)]).toEqual([0, 5]);
   while (pending.size > 0) pending.shift();
   expect(fill(other)).toBe(90);
 });

@@ -161,6 +161,23 @@ describe('sends', () => {
     expect(session.answers.get(stale)).toEqual([0, 2, time]);
   });
 
+  test('leader: the sequence must also follow the batches in flight that wait for their quorum', () => {
+    const broker = BrokerHarness.ready();
+    const session = broker.session();
+    broker.ask(session, Op.topicPut, changedTopic(broker, 'T', { replication: ReplicationMode.leader }));
+    const send = (epoch: number, sequence: number, mode: number = ReplicationMode.leader): number =>
+      broker.send(session, 'T', 0, makeBatch({ producerId: 5, epoch, sequence }), mode);
+
+    send(0, 0, ReplicationMode.all);
+    expect(session.answers.has(send(0, 1))).toBe(true);
+
+    send(1, 0, ReplicationMode.all);
+    const fenced = send(0, 2);
+    expect(session.answers.has(fenced)).toBe(false);
+    broker.replica.settle();
+    expect(session.answers.get(fenced)).toEqual([ERRORS.FENCED.number, -1, expect.any(Number)]);
+  });
+
   test('leader: whose state may be forgotten before the batch is applied waits for the verdict', () => {
     const broker = BrokerHarness.ready({});
     const session = broker.session();
@@ -200,16 +217,16 @@ describe('sends', () => {
   test('what was proposed behind the deletion of its topic is forgotten when it is applied', () => {
     const broker = BrokerHarness.ready();
     const session = broker.session();
-    const queue = broker.machine.topics.named('T')?.queues[0] as QueueState;
     const proposed = vi.spyOn(UncommittedSequences.prototype, 'proposed');
     broker.request(session, Op.topicPut, deletedTopic(broker, 'T'));
-    broker.send(session, 'T', 0, makeBatch({ producerId: 5 }));
+    broker.send(session, 'T', 0, makeBatch({ producerId: 5 }), ReplicationMode.leader);
+    broker.send(session, 'T', 0, makeBatch({ producerId: 6 }), ReplicationMode.all);
     const [uncommitted] = proposed.mock.contexts as UncommittedSequences[];
     proposed.mockRestore();
-    expect(uncommitted?.isNext(queue, 5, 0, 0)).toBe(false);
+    expect(uncommitted?.isEmpty).toBe(false);
     broker.replica.settle();
     expect(broker.machine.topics.named('T')).toBe(undefined);
-    expect(uncommitted?.isNext(queue, 5, 0, 0)).toBe(true);
+    expect(uncommitted?.isEmpty).toBe(true);
   });
 
   test('a send may ask for more than the topic, never for less', () => {
