@@ -74,13 +74,13 @@ export class GatheredCommands {
       if (this.#isHurried) this.hurry();
     };
     this.#commands.proposeTogether(
-      requests.map((request) => ({
-        ...request,
-        done: (...result) => {
-          request.done(...result);
+      requests.map(({ command, done, references, asked }) => {
+        const settling: CommandDone = (error, results, index, before) => {
+          done(error, results, index, before);
           settle();
-        },
-      })),
+        };
+        return { command, done: settling, references, asked };
+      }),
     );
   }
 

@@ -1,4 +1,5 @@
 import { readU32 } from '../../../base/bytes.ts';
+import { Fifo } from '../../../base/fifo.ts';
 import { MAX_ENTRY_BODY_BYTES } from '../../../log/layout.ts';
 import type { ErrorCode } from '../../../protocol/errors.ts';
 import { errorCodeOf } from '../../../protocol/errors.ts';
@@ -61,6 +62,15 @@ export interface Proposed {
   readonly asked: Asked;
 }
 
+/** An entry in flight. */
+interface Waiting {
+  readonly index: number;
+  /** In their order in the entry. */
+  readonly commands: readonly Pick<Proposed, 'command' | 'done'>[];
+  /** Number of its commands that are applied. */
+  applied: number;
+}
+
 interface Applied {
   readonly done: CommandDone;
   readonly error: number;
@@ -80,8 +90,7 @@ const NOTHING_ASKED: Asked = { key: null };
 export class PendingCommands implements Lifecycle {
   readonly #context: BrokerContext;
   readonly #hasRoomFor: (command: PlainCommand) => boolean;
-  /** By index of the entry; its commands in their order. */
-  readonly #waiting = new Map<number, Pick<Proposed, 'command' | 'done'>[]>();
+  readonly #waiting = new Fifo<Waiting>();
   #applied: Applied[] = [];
   /** Truncations in flight: index of the entry → the log's start after it. */
   readonly #trims = new Map<number, number>();
@@ -102,7 +111,9 @@ export class PendingCommands implements Lifecycle {
    * Whether a command in flight passes the test. On a ready leader, the log has no other commands that are not applied.
    */
   some(test: (command: PlainCommand) => boolean): boolean {
-    for (const commands of this.#waiting.values()) if (commands.some(({ command }) => test(command))) return true;
+    for (const { commands, applied } of this.#waiting) {
+      if (commands.some(({ command }, at) => at >= applied && test(command))) return true;
+    }
     return false;
   }
 
@@ -174,7 +185,7 @@ export class PendingCommands implements Lifecycle {
       return 'FEATURE_LEVEL';
     const index = this.#append(this.#named(command, asked), references, asked.mayWait === true, asked.envelope);
     if (typeof index === 'string') return index;
-    this.#waiting.set(index, [{ command, done }]);
+    this.#waiting.push({ index, commands: [{ command, done }], applied: 0 });
     if (isTrim(command)) this.#trims.set(index, command.position);
     if (command.type === 'retentionSet') this.#retentions.add(index);
     return index;
@@ -214,13 +225,14 @@ export class PendingCommands implements Lifecycle {
         requests.every(({ asked }) => asked.mayWait === true),
         requests.every(({ asked }) => asked === requests[0]?.asked) ? requests[0]?.asked.envelope : undefined,
       );
-    if (typeof index === 'number') this.#waiting.set(index, requests.slice());
+    if (typeof index === 'number') this.#waiting.push({ index, commands: requests, applied: 0 });
     else for (const { done } of requests) done(index, [], 0, null);
   }
 
   /** Adds the key by which a repeated attempt of the request is recognised. */
   #named(command: PlainCommand, { key, note = [], redo = false }: Asked): Once | PlainCommand {
-    return key === null ? command : { type: 'once', ...key, redo, note, command };
+    if (key === null) return command;
+    return { type: 'once', client: key.client, number: key.number, open: key.open, redo, note, command };
   }
 
   /** @returns the index of the new entry, or why there is none */
@@ -256,12 +268,13 @@ export class PendingCommands implements Lifecycle {
   }
 
   applied(index: number, error: number, results: readonly number[], before: StoredResult | null): void {
-    const commands = this.#waiting.get(index);
-    const done = commands?.shift()?.done;
-    if (commands === undefined || done === undefined) return;
-    if (commands.length === 0) this.#waiting.delete(index);
-    this.#trims.delete(index);
-    this.#retentions.delete(index);
+    const waiting = this.#waiting.first;
+    if (waiting?.index !== index) return;
+
+    const { done } = waiting.commands[waiting.applied++] as Proposed;
+    if (waiting.applied === waiting.commands.length) this.#waiting.shift();
+    if (this.#trims.size > 0) this.#trims.delete(index);
+    if (this.#retentions.size > 0) this.#retentions.delete(index);
     this.#applied.push({ done, error, results, index: before?.index ?? index, before });
   }
 
@@ -279,7 +292,7 @@ export class PendingCommands implements Lifecycle {
    */
   leadershipLost(): void {
     this.afterApply();
-    const lost = [...this.#waiting.values()].flat();
+    const lost = [...this.#waiting].flatMap(({ commands, applied }) => commands.slice(applied));
     this.#waiting.clear();
     this.#trims.clear();
     this.#retentions.clear();

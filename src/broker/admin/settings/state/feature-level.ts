@@ -1,4 +1,4 @@
-import { assert } from '../../../../base/assert.ts';
+import { AssertionError } from '../../../../base/assert.ts';
 
 /**
  * The feature level of a broker group says which formats all its replicas can read. It is replicated state. A release
@@ -192,8 +192,8 @@ export const FIRST_FEATURE_LEVEL: number = v1;
 
 /** @throws AssertionError if a newer release wrote it: applying only a part would make the replicas diverge */
 export function assertLevelKnown(level: number, newest: number, what: string): void {
-  assert(
-    Number.isSafeInteger(level) && level >= FIRST_FEATURE_LEVEL && level <= newest,
+  if (Number.isSafeInteger(level) && level >= FIRST_FEATURE_LEVEL && level <= newest) return;
+  throw new AssertionError(
     `${what} needs feature level ${level}, but this release supports only ${newest}: the broker group was upgraded, start the newer release`,
   );
 }
