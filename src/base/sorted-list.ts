@@ -62,29 +62,41 @@ export class SortedList<T> {
   add(item: T): void {
     const at = this.#blockOf(item);
     const block = this.#blocks[at];
-    if (block === undefined) this.#blocks.push([item]);
-    else {
-      block.splice(this.#placeIn(block, item), 0, item);
-      if (block.length > MAX_BLOCK) this.#blocks.splice(at + 1, 0, block.splice(MAX_BLOCK / 2));
+    if (block === undefined) {
+      this.#blocks.push([item]);
+      return;
     }
+
+    // Most items are added at the end and deleted at the start. That needs no search, and no list from splice().
+    if (this.#compare(block[block.length - 1] as T, item) < 0) block.push(item);
+    else block.splice(this.#placeIn(block, item), 0, item);
+    if (block.length > MAX_BLOCK) this.#blocks.splice(at + 1, 0, block.splice(MAX_BLOCK / 2));
   }
 
   /** @param item one that is in the list */
   delete(item: T): void {
-    const at = this.#blockOf(item);
+    const isFirst = item === this.first;
+    const at = isFirst ? 0 : this.#blockOf(item);
     const block = this.#blocks[at] ?? [];
-    const place = this.#placeIn(block, item);
+    const place = isFirst ? 0 : this.#placeIn(block, item);
     assert(block[place] === item, 'a deleted item is at its place in the list');
-    if (block.length === 1) this.#blocks.splice(at, 1);
-    else block.splice(place, 1);
+
+    if (block.length === 1) removeAt(this.#blocks, at);
+    else removeAt(block, place);
   }
 
   /** The last block that does not begin after the item; 0 if there is none. */
   #blockOf(item: T): number {
+    if (this.#blocks.length <= 1) return 0;
     return lastWhere(0, this.#blocks.length - 1, (at) => this.#compare(this.#blocks[at]?.[0] as T, item) <= 0);
   }
 
   #placeIn(block: readonly T[], item: T): number {
     return firstWhere(0, block.length, (at) => this.#compare(block[at] as T, item) >= 0);
   }
+}
+
+function removeAt(list: unknown[], at: number): void {
+  if (at === 0) list.shift();
+  else list.splice(at, 1);
 }

@@ -36,6 +36,7 @@ const Field = { topicId: 0, group: 4, queueId: 10, base: 12, mask: 20, heldMs: 2
 export const JOURNAL_PAYLOAD_BYTES = 32;
 const OWNER_BYTES = Field.queueId;
 const MAX_OWNERS = 10_000;
+const MARK_PAYLOAD = new Uint8Array(JOURNAL_PAYLOAD_BYTES);
 /** The kinds of chains. Their numbers enter the hashes, so they are part of the files' format. */
 const Chain = { block: 0, lines: 1, progress: 2, resets: 3 } as const;
 
@@ -55,6 +56,7 @@ export interface JournalItem {
 /** A consumer group in a topic. */
 export class Owner {
   readonly group: string;
+  readonly topicId: number;
   readonly bytes: Uint8Array = new Uint8Array(OWNER_BYTES);
   /** Enters the hashes of all its chains, and is itself the hash of the chain of its marks. */
   readonly hash: number;
@@ -62,6 +64,7 @@ export class Owner {
 
   constructor(group: string, topicId: number) {
     this.group = group;
+    this.topicId = topicId;
     writeU32(this.bytes, Field.topicId, topicId);
     this.bytes.set(hash('sha256', group, 'buffer').subarray(0, OWNER_BYTES - Field.group), Field.group);
     this.hash = (readU32(this.bytes, Field.group) ^ Math.imul(topicId, 0x9e3779b1)) >>> 0;
@@ -120,6 +123,8 @@ export class JobJournal {
   readonly #store: JournalSink;
   readonly #owners = new Map<string, Owner>();
   readonly #payload = new Uint8Array(JOURNAL_PAYLOAD_BYTES);
+  /** That of the last item. `#payload` still begins with its bytes. */
+  #lastOwner: Owner | null = null;
   // The entry that is being applied.
   #position = 0;
   #timeMs = 0;
@@ -146,6 +151,7 @@ export class JobJournal {
    */
   clear(): void {
     this.#owners.clear();
+    this.#lastOwner = null;
   }
 
   /** Must be called at the start of each entry. */
@@ -198,14 +204,13 @@ export class JobJournal {
   flush(): void {
     if (this.#place === null) return;
     const { group, topicId, queueId } = this.#place;
-    const owner = this.ownerOf(group, topicId);
+    const owner = this.#switchTo(group, topicId);
     const payload = this.#payload;
 
     const period = Math.floor(this.#timeMs / MARK_MS);
-    if (owner.markedPeriod !== period) this.#store.putEvent(owner.hash, this.#position, this.#timeMs, payload.fill(0));
+    if (owner.markedPeriod !== period) this.#store.putEvent(owner.hash, this.#position, this.#timeMs, MARK_PAYLOAD);
     owner.markedPeriod = period;
 
-    payload.set(owner.bytes);
     writeU16(payload, Field.queueId, queueId);
     writeU53(payload, Field.base, this.#base);
     writeU32(payload, Field.mask, this.#mask >>> 0);
@@ -217,6 +222,17 @@ export class JobJournal {
     this.#place = null;
     this.#mask = 0;
     this.onEvent?.(owner, this.#type);
+  }
+
+  /** Writes the owner of the next item into the payload. Most items have the owner of the one before. */
+  #switchTo(group: string, topicId: number): Owner {
+    const last = this.#lastOwner;
+    if (last?.topicId === topicId && last.group === group) return last;
+
+    const owner = this.ownerOf(group, topicId);
+    this.#payload.set(owner.bytes);
+    this.#lastOwner = owner;
+    return owner;
   }
 
   /** An attempt whose worker has not reported ended with its reservation, although a later entry records that. */
