@@ -57,6 +57,8 @@ export class ResultTable implements LargeStateTable {
   #size = 0;
   /** `usedMs` of the last client. */
   #lastMs = 0;
+  /** The client of the last request, which need not move to the end for its next one. */
+  #last: ClientAnswers | null = null;
   readonly #tables: AtFeatureLevel;
 
   constructor(tables: AtFeatureLevel) {
@@ -88,8 +90,11 @@ export class ResultTable implements LargeStateTable {
       answers: new Map<number, StoredResult>(),
       size: 0,
     };
-    this.#clients.delete(id);
-    this.#clients.set(id, client);
+    if (client !== this.#last) {
+      this.#clients.delete(id);
+      this.#clients.set(id, client);
+      this.#last = client;
+    }
     client.usedMs = logTimeMs;
     if (open > client.open) this.#raise(client, open);
     const answer = client.answers.get(number);
@@ -170,6 +175,7 @@ export class ResultTable implements LargeStateTable {
 
   clear(): void {
     this.#clients.clear();
+    this.#last = null;
     this.#size = 0;
   }
 

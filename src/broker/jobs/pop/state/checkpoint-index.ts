@@ -10,7 +10,8 @@ export interface InProgress {
 }
 
 interface OfGroup {
-  readonly held: Set<Checkpoint>;
+  /** In no order. Each knows its place, which is cheaper than the hash table of a set. */
+  readonly held: Checkpoint[];
   retries: number;
   /** Those of `retries` that are urgent jobs. */
   urgent: number;
@@ -28,10 +29,10 @@ export class CheckpointIndex {
     const ofTopic = this.#byTopic.get(topicId) ?? new Map<string, OfGroup>();
     let ofGroup = ofTopic.get(group);
     if (ofGroup === undefined) {
-      ofGroup = { held: new Set(), retries: 0, urgent: 0 };
+      ofGroup = { held: [], retries: 0, urgent: 0 };
       this.#byTopic.set(topicId, ofTopic.set(group, ofGroup));
     }
-    if (checkpoint.isHeld) ofGroup.held.add(checkpoint);
+    if (checkpoint.isHeld) checkpoint.heldAt = ofGroup.held.push(checkpoint) - 1;
     else ofGroup.retries++;
     if (checkpoint.isUrgent) ofGroup.urgent++;
   }
@@ -40,10 +41,10 @@ export class CheckpointIndex {
     const ofTopic = this.#byTopic.get(topicId);
     const ofGroup = ofTopic?.get(group);
     assert(ofTopic !== undefined && ofGroup !== undefined, 'each checkpoint is in the index');
-    if (checkpoint.isHeld) ofGroup.held.delete(checkpoint);
+    if (checkpoint.isHeld) removeHeld(ofGroup.held, checkpoint);
     else ofGroup.retries--;
     if (checkpoint.isUrgent) ofGroup.urgent--;
-    if (ofGroup.held.size + ofGroup.retries === 0) ofTopic.delete(group);
+    if (ofGroup.held.length + ofGroup.retries === 0) ofTopic.delete(group);
   }
 
   /** Checkpoints of messages that have failed or were returned. */
@@ -87,4 +88,14 @@ export class CheckpointIndex {
   clear(): void {
     this.#byTopic.clear();
   }
+}
+
+/** The last checkpoint takes the free place. */
+function removeHeld(held: Checkpoint[], checkpoint: Checkpoint): void {
+  assert(held[checkpoint.heldAt] === checkpoint, 'a held checkpoint is at its place');
+  const last = held.pop() as Checkpoint;
+  if (last === checkpoint) return;
+
+  last.heldAt = checkpoint.heldAt;
+  held[last.heldAt] = last;
 }

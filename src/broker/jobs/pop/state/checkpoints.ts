@@ -71,6 +71,8 @@ export class Checkpoint {
   readonly #acked: number[];
   /** Number of messages that are not acknowledged. */
   left: number;
+  /** Its place in the list of held checkpoints (checkpoint-index.ts). Not part of the state. */
+  heldAt = -1;
   /** Result of firstLeft(). It is stored, since the checkpoints of a queue are sorted by it. */
   #firstLeft: number;
 
@@ -90,10 +92,13 @@ export class Checkpoint {
     this.attempts = attempts;
     this.delivery = delivery;
     this.#acked = new Array<number>(Math.ceil(count / WORD_BITS));
-    for (let at = 0; at < this.#acked.length; at++) this.#acked[at] = (acked?.[at] ?? 0) | 0;
     this.#firstLeft = baseOffset;
     this.left = count;
-    for (const word of this.#acked) this.left -= bitCount(word);
+    for (let at = 0; at < this.#acked.length; at++) {
+      const word = (acked?.[at] ?? 0) | 0;
+      this.#acked[at] = word;
+      this.left -= bitCount(word);
+    }
     this.#skipAcked();
   }
 
@@ -140,7 +145,7 @@ export class Checkpoint {
 
   /** @returns false if it was acknowledged before */
   ack(offset: number): boolean {
-    assert(this.contains(offset), `offset ${offset} is in the checkpoint`);
+    assert(this.contains(offset), 'an acknowledged offset is in its checkpoint');
     if (this.isAcked(offset)) return false;
     const bit = offset - this.baseOffset;
     this.#acked[bit >>> 5] = (this.#acked[bit >>> 5] as number) | (1 << (bit & 31));

@@ -70,7 +70,9 @@ const PHASE_OF_RETURN = { popReturn: Phase.returned, popBackOff: Phase.resting, 
 type Change = CommandOf<'popChange' | 'popChangePhase'> | Omit<CommandOf<'popFail'>, 'member' | 'reason'>;
 
 const DONE: CommandResult = { error: 0, results: [] };
+const NO_GAPS: readonly never[] = [];
 const checkpointsIn = ({ checkpoints }: PopQueue): number => checkpoints.size;
+const firstStored = ({ gaps, minOffset }: QueueState, from: number): number => gaps.skip(Math.max(from, minOffset));
 const withIds = (queue: PopQueue | undefined, ids: readonly number[]): Checkpoint[] =>
   [...new Set(ids)].flatMap((id) => queue?.checkpoints.get(id) ?? []);
 
@@ -179,7 +181,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     const stored = this.#tables.topics.queue(topicId, queueId);
     const cursor =
       this.queue(group, topicId, queueId)?.cursor ?? this.#committedOffset(group, topicId, queueId) ?? initial;
-    return stored?.gaps.skip(Math.max(cursor, stored.minOffset)) ?? cursor;
+    return stored === undefined ? cursor : firstStored(stored, cursor);
   }
 
   #committedOffset(group: string, topicId: number, queueId: number): number | undefined {
@@ -268,28 +270,35 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     const id = this.#tables.tokens.of(entry.index);
     const taken = new Checkpoint(id, from, count, entry.logTimeMs + invisibleMs, 0, delivery);
     this.#put(queue, taken);
-    const passed = [...this.removed.between(queue, from, queue.cursor)];
-    for (const [start, end] of this.#gapsIn(queue, from, queue.cursor))
-      for (let offset = start; offset < end; offset++) passed.push(offset);
-    if (passed.length > 0)
-      this.#ackAll(passed.map((offset) => [queue.group, queue.topicId, queue.queueId, id, offset]));
+    this.#passMissing(queue, taken);
     this.journal.addLeft('started', queue, taken);
     return DONE;
+  }
+
+  /** Acknowledges the removed jobs and the gaps among messages that were just taken. */
+  #passMissing(queue: PopQueue, { id, baseOffset: from, endOffset: to }: Checkpoint): void {
+    const gaps = this.#gapsIn(queue, from, to);
+    if (gaps === NO_GAPS && this.removed.of(queue) === undefined) return;
+
+    const passed = [...this.removed.between(queue, from, to)];
+    for (const [start, end] of gaps) for (let offset = start; offset < end; offset++) passed.push(offset);
+    this.#ackAll(passed.map((offset) => [queue.group, queue.topicId, queue.queueId, id, offset]));
   }
 
   /** A group meets gaps if it is new, has moved back, or has removed old jobs. */
   #gapsIn({ topicId, queueId }: PopQueue, from: number, to: number): Iterable<readonly [start: number, end: number]> {
     const gaps = this.#tables.topics.queue(topicId, queueId)?.gaps;
-    return gaps === undefined || gaps.end <= from ? [] : gaps.between(from, to);
+    return gaps === undefined || gaps.end <= from ? NO_GAPS : gaps.between(from, to);
   }
 
   #takeMany(
     { group, topicId, invisibleMs, takes, picks }: CommandOf<'popTakeMany' | 'popReviveMany'>,
     entry: AppliedEntry,
   ): CommandResult {
-    const results = takes.map(([queueId, from, count]) =>
-      this.#take({ type: 'popTake', group, topicId, queueId, from, count, invisibleMs }, entry),
-    );
+    const results: CommandResult[] = [];
+    for (const [queueId, from, count] of takes) {
+      results.push(this.#take({ type: 'popTake', group, topicId, queueId, from, count, invisibleMs }, entry));
+    }
     for (const [queueId, from, distances, after] of picks) {
       const queue = this.queue(group, topicId, queueId);
       const isUnfinished = (offset: number): boolean =>
@@ -305,12 +314,14 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     const stored = this.#tables.topics.queue(topicId, queueId);
     if (stored === undefined) return 'QUEUE_NOT_FOUND';
     if (isClaimed(this.#tables.groups.named(group))) return 'GROUP_MODE_CONFLICT';
-    // The proposal came from a leader that has lost its term, and the cursor has moved since.
-    if (this.cursor(group, topicId, queueId, from) !== from || from + count > stored.nextOffset) return 'FENCED';
+
     const queue = this.queue(group, topicId, queueId);
+    const cursor = firstStored(stored, queue?.cursor ?? this.#committedOffset(group, topicId, queueId) ?? from);
+    // The proposal came from a leader that has lost its term, and the cursor has moved since.
+    if (cursor !== from || from + count > stored.nextOffset) return 'FENCED';
     // A take must not overtake messages that have begun to wait since its proposal.
     if (type === 'popTake' && (count < 1 || (queue?.waiting.size ?? 0) > 0)) return 'FENCED';
-    if (type === 'popTake' && this.fullness(group, topicId, queueId) >= 1) return 'TOO_MANY';
+    if (type === 'popTake' && this.#fullnessOf(queue, group, topicId) >= 1) return 'TOO_MANY';
     if (queue !== undefined) return queue;
     if (this.#queues >= StateLimits.maxPopQueues) return 'TOO_MANY';
     // The members of a stream may have moved the offset back.
@@ -323,8 +334,11 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
 
   /** How near a queue is to the limits on checkpoints. From 1 on, it delivers no new messages. */
   fullness(group: string, topicId: number, queueId: number): number {
+    return this.#fullnessOf(this.queue(group, topicId, queueId), group, topicId);
+  }
+
+  #fullnessOf(queue: PopQueue | undefined, group: string, topicId: number): number {
     const { maxPopCheckpoints, maxPopCheckpointsPerQueue, maxPopRetries, popCheckpointFloor } = StateLimits;
-    const queue = this.queue(group, topicId, queueId);
     const inQueue = this.deliveryCount(queue) / maxPopCheckpointsPerQueue;
     const hasFloor =
       this.#tables.featureLevel >= LevelOf.checkpointFloor && this.#checkpoints < FLOOR_HEADROOM * maxPopCheckpoints;
