@@ -43,9 +43,10 @@ export class FilterClaims {
     this.#completeMs ??= this.#clock.monotonicMs() + POP_CONSUMER_SILENCE_MS;
     this.sweep();
     const key = keyOf(request.group, request.topic);
-    if (request.wasRefused === true && !this.#claims.has(key) && !this.#isComplete) return newLeaderText(request);
+    const known = this.#claims.get(key);
+    if (request.wasRefused === true && known === undefined && !this.#isComplete) return newLeaderText(request);
     const id = request.consumer?.id;
-    const claim = this.#claims.get(key) ?? { filter: request, claimants: new Map() };
+    const claim = known ?? { filter: request, claimants: new Map() };
     if (!isSame(claim.filter, request)) {
       // An id names one consumer, which may change its filter. A connection can have several.
       for (const [other, untilMs] of claim.claimants)
@@ -60,7 +61,7 @@ export class FilterClaims {
       id ?? session,
       Math.max(beforeMs ?? 0, endMs + (id === undefined ? POP_CONSUMER_SILENCE_MS : POLL_GAP_MS)),
     );
-    this.#claims.set(key, claim);
+    if (known === undefined) this.#claims.set(key, claim);
     return null;
   }
 

@@ -1,7 +1,7 @@
 import { shortLivedBytes } from '../../../../base/slab.ts';
 import { popHeadroomBytes } from '../../../../protocol/frame.ts';
 import type { GroupOrder } from '../../../../protocol/operations/group-controls.ts';
-import type { PopDelivery } from '../../../../protocol/operations/pops.ts';
+import type { PopResponse } from '../../../../protocol/operations/pops.ts';
 import { Op } from '../../../../protocol/operations.ts';
 import type { BrokerContext } from '../../../context.ts';
 import type { ReadResult } from '../../../streams/pull/pull-result.ts';
@@ -11,6 +11,8 @@ import type { OpenPop } from '../waiting/open-pop.ts';
 import type { Part } from './outcome.ts';
 import { bytesOf } from './pop-reads.ts';
 import { isIsolated, withGroupLimit } from './redelivery.ts';
+
+type Draft = { -readonly [Field in keyof PopResponse]: PopResponse[Field] };
 
 const NOTHING = { queueId: 0, checkpoint: 0, baseOffset: 0, count: 0, acked: [], attempts: 0, batches: [] } as const;
 
@@ -32,32 +34,28 @@ export function sendMessages(
   order: GroupOrder | undefined,
 ): void {
   const { session, requestId, asked } = pop;
-  const [first, ...more] = parts.map(
-    ({ queue, messages, read }): PopDelivery => ({ queueId: queue.queueId, ...messages, batches: read.batches }),
-  );
+  const first = parts[0] as Part;
   const notice = state.controls.noticeOf(asked.group);
   const served = withGroupLimit(inOrder(asked, order), notice?.controls.maxAttempts);
   const isolate =
     asked.consumer?.kind === 'handler' &&
     given !== undefined &&
     isIsolated(given.attempts, given.delivery.deaths, served);
-  const byKey = served.byKey !== undefined;
-  const hasRanges = asked.maxQueues !== undefined;
-  const lacksProgress = !state.progressTopics.mayHave((parts[0] as Part).queue.topic.id);
-  const body = {
-    ...(first as PopDelivery),
-    ...(more.length > 0 && { more }),
-    ...(hasRanges && { hasRanges }),
-    hasReleases: true,
-    ...(lacksProgress && { lacksProgress }),
-    ...(isolate && { isolate }),
-    ...(byKey && { byKey }),
-    ...(asked.knowsFlat === true && { isFlat: true }),
-    ...(asked.isTimed === true && { servedInMs: Math.ceil(clock.monotonicMs() - pop.arrivedMs) }),
-    ...notice,
-    ...(order !== undefined && { controls: { ...NO_CONTROLS, ...notice?.controls, order } }),
-  };
-  const { raw, headroomBytes, messages } = joined(parts.map(({ read }) => read));
+
+  // Fields are assigned, because each spread would call into V8's runtime.
+  const body = deliveryOf(first);
+  if (parts.length > 1) body.more = parts.slice(1).map(deliveryOf);
+  if (asked.maxQueues !== undefined) body.hasRanges = true;
+  body.hasReleases = true;
+  if (!state.progressTopics.mayHave(first.queue.topic.id)) body.lacksProgress = true;
+  if (isolate) body.isolate = true;
+  if (served.byKey !== undefined) body.byKey = true;
+  if (asked.knowsFlat === true) body.isFlat = true;
+  if (asked.isTimed === true) body.servedInMs = Math.ceil(clock.monotonicMs() - pop.arrivedMs);
+  if (order !== undefined) body.controls = { ...NO_CONTROLS, ...notice?.controls, order };
+  else if (notice !== undefined) body.controls = notice.controls;
+
+  const { raw, headroomBytes, messages } = joined(parts);
   if (raw === null) session.respond(Op.pop, requestId, body);
   else {
     metrics.messagesOut(asked.topic, asked.group, messages, raw.length - headroomBytes);
@@ -65,16 +63,32 @@ export function sendMessages(
   }
 }
 
-/** The batches of several reads, back to back. */
-function joined(reads: readonly ReadResult[]): Pick<ReadResult, 'raw' | 'headroomBytes' | 'messages'> {
-  if (reads.length === 1) return reads[0] as ReadResult;
-  const sum = (of: (read: ReadResult) => number): number => reads.reduce((all, read) => all + of(read), 0);
-  const headroomBytes = sum(({ batches }) => popHeadroomBytes(batches.length));
-  const raw = shortLivedBytes(headroomBytes + sum(bytesOf));
+function deliveryOf({ queue: { queueId }, messages, read: { batches } }: Part): Draft {
+  const { checkpoint, baseOffset, count, acked, attempts, rate, looks } = messages;
+  const delivery: Draft = { queueId, checkpoint, baseOffset, count, acked, attempts, batches };
+  if (rate !== undefined) delivery.rate = rate;
+  if (looks !== undefined) delivery.looks = looks;
+  return delivery;
+}
+
+/** The batches of all parts, back to back. */
+function joined(parts: readonly Part[]): Pick<ReadResult, 'raw' | 'headroomBytes' | 'messages'> {
+  if (parts.length === 1) return (parts[0] as Part).read;
+
+  let headroomBytes = 0;
+  let batchBytes = 0;
+  let messages = 0;
+  for (const { read } of parts) {
+    headroomBytes += popHeadroomBytes(read.batches.length);
+    batchBytes += bytesOf(read);
+    messages += read.messages;
+  }
+
+  const raw = shortLivedBytes(headroomBytes + batchBytes);
   let at = headroomBytes;
-  for (const read of reads) {
+  for (const { read } of parts) {
     if (read.raw !== null) raw.set(read.raw.subarray(read.headroomBytes), at);
     at += bytesOf(read);
   }
-  return { raw, headroomBytes, messages: sum(({ messages }) => messages) };
+  return { raw, headroomBytes, messages };
 }

@@ -9,6 +9,7 @@ import type { ReadResult } from '../../../streams/pull/pull-result.ts';
 import type { Permit, PopGate } from '../../controls/pop-gate.ts';
 import { hasKeyRate } from '../../controls/state/own-limits.ts';
 import { takenIdsOf } from '../../events/former-places.ts';
+import type { TakenIds } from '../../events/state/taken-ids.ts';
 import { inOrder } from '../by-key/pop-order.ts';
 import type { WorkerOrders } from '../consumers/worker-orders.ts';
 import type { PopReceipts } from '../settling/pop-receipts.ts';
@@ -40,6 +41,12 @@ export interface Chosen {
   readonly filtered: number;
   /** As in Part. */
   readonly isRedelivery?: true;
+}
+
+/** A queue from which an entry delivers, and its messages if they are read already. */
+interface Place {
+  readonly queue: QueueState;
+  readonly read?: ReadResult | null;
 }
 
 /** A checkpoint that an entry has made for a pop. */
@@ -74,7 +81,7 @@ export class PopDeliveries {
         const checkpoint = this.#checkpointOf(pop, queue, index);
         if (read === null || checkpoint === undefined || checkpoint.left === 0) continue;
         countFiltered(context, pop.request, filtered);
-        parts.push({ ...partOf({ queue, checkpoint }, read, rate), isRedelivery });
+        parts.push(partOf({ queue, checkpoint }, read, rate, isRedelivery));
       }
       done(parts.length === 0 ? RETRY : { kind: 'deliver', parts });
     });
@@ -85,11 +92,10 @@ export class PopDeliveries {
    * stored fewer.
    */
   proposeAhead(pop: OpenPop, takes: readonly Take[], done: Done): void {
-    const queues = takes.map(({ queue }) => queue);
     // The usual search meets an error again, if it lasts.
     const failed = (): void => done(RETRY);
     this.#propose(pop, commandOf(pop.request, takes), takes, failed, (index) =>
-      this.#read(pop, this.#given(pop, queues, index), done),
+      this.#read(pop, this.#given(pop, takes, index), done),
     );
   }
 
@@ -99,8 +105,10 @@ export class PopDeliveries {
    */
   repeat(pop: OpenPop, { index, note: [topicId = 0, ...queueIds] }: StoredResult, done: Done): void {
     const { state, replica } = this.#parts.context;
-    const queues = queueIds.flatMap((queueId) => state.topics.queue(topicId, queueId) ?? []);
-    const given = this.#given(pop, queues, index).filter(
+    const places = queueIds
+      .flatMap((queueId) => state.topics.queue(topicId, queueId) ?? [])
+      .map((queue) => ({ queue }));
+    const given = this.#given(pop, places, index).filter(
       ({ checkpoint }) => checkpoint.invisibleUntilMs > replica.logTimeMs(),
     );
     pop.earlier = null;
@@ -112,12 +120,10 @@ export class PopDeliveries {
   #propose(
     pop: OpenPop,
     command: PlainCommand,
-    places: readonly { queue: QueueState; read?: ReadResult | null }[],
+    places: readonly Place[],
     failed: Done,
     applied: (index: number) => void,
   ): void {
-    const queues = places.map(({ queue }) => queue);
-    const note = [(queues[0] as QueueState).topic.id, ...queues.map(({ queueId }) => queueId)];
     const done: CommandDone = (error, _results, index, earlier) => {
       pop.earlier = earlier;
       if (error !== null) failed(refusal(error));
@@ -128,9 +134,16 @@ export class PopDeliveries {
         applied(index);
       }
     };
+
     const { segments } = this.#parts.context.state;
     const { group } = pop.request;
-    const ids = places.flatMap(({ queue, read }) => (read ? takenIdsOf(segments, group, queue.queueId, read) : []));
+    const note = [(places[0] as Place).queue.topic.id];
+    const ids: TakenIds[] = [];
+    for (const { queue, read } of places) {
+      note.push(queue.queueId);
+      if (read) ids.push(...takenIdsOf(segments, group, queue.queueId, read));
+    }
+
     const envelope = { actor: pop.consumer?.name ?? '', ids };
     this.#parts.commands.propose(command, done, [], { key: pop.key, redo: pop.redo, note, envelope });
   }
@@ -141,11 +154,13 @@ export class PopDeliveries {
   }
 
   /** The checkpoints of an entry that still have stored messages. */
-  #given(pop: OpenPop, queues: readonly QueueState[], index: number): Given[] {
-    return queues.flatMap((queue) => {
+  #given(pop: OpenPop, places: readonly Place[], index: number): Given[] {
+    const given: Given[] = [];
+    for (const { queue } of places) {
       const checkpoint = this.#checkpointOf(pop, queue, index);
-      return checkpoint === undefined || checkpoint.leftFrom(queue.minOffset) === 0 ? [] : { queue, checkpoint };
-    });
+      if (checkpoint !== undefined && checkpoint.leftFrom(queue.minOffset) > 0) given.push({ queue, checkpoint });
+    }
+    return given;
   }
 
   /**
@@ -179,12 +194,12 @@ export class PopDeliveries {
         endAt(from);
       };
       const add = (read: ReadResult): void => {
-        parts.push(partOf(next, read, given.length === 1 ? this.#rateOf(pop, next, read) : null));
+        parts.push(partOf(next, read, given.length === 1 ? this.#rateOf(pop, next, read) : null, false));
         maxBytes -= bytesOf(read);
         endAt(read.nextOffset);
       };
       if (maxBytes <= 0 && parts.length > 0) endAt(from);
-      else reads.read(pop, queue, { ...rangeIn(checkpoint, from, to), maxBytes }, failed, add);
+      else reads.read(pop, queue, rangeIn(checkpoint, from, to, maxBytes), failed, add);
     };
     readFrom(0);
   }
@@ -210,9 +225,15 @@ export class PopDeliveries {
   }
 }
 
-function partOf({ queue, checkpoint }: Given, read: ReadResult, rate: PopResponse['rate'] | null = null): Part {
+function partOf(
+  { queue, checkpoint }: Given,
+  read: ReadResult,
+  rate: PopResponse['rate'] | null,
+  isRedelivery: boolean,
+): Part {
   const { id, baseOffset, attempts } = checkpoint;
   const count = Math.min(read.nextOffset, checkpoint.endOffset) - baseOffset;
   const acked = checkpoint.left < checkpoint.count ? checkpoint.ackedWords : [];
-  return { queue, messages: { checkpoint: id, baseOffset, count, acked, attempts, ...(rate && { rate }) }, read };
+  const messages = { checkpoint: id, baseOffset, count, acked, attempts };
+  return { queue, messages: rate ? { ...messages, rate } : messages, read, isRedelivery };
 }

@@ -21,7 +21,7 @@ const WITHOUT_FILES = { closed: true, congested: false } as const;
 export interface Range extends Pick<ReadRange, 'offset' | 'maxMessages' | 'only'> {
   readonly endOffset: number;
   /** Missing: all that the pop may get. */
-  readonly maxBytes?: number;
+  readonly maxBytes?: number | undefined;
 }
 
 /**
@@ -101,10 +101,10 @@ export const maxBytesOf = ({ limits }: BrokerContext, { maxBytes }: PopRequest):
 export const bytesOf = ({ raw, headroomBytes }: ReadResult): number => (raw === null ? 0 : raw.length - headroomBytes);
 
 /** The messages [from, end) of a checkpoint. They are named one by one if most of its range are others. */
-export function rangeIn(checkpoint: Checkpoint, from: number, end: number): Range {
+export function rangeIn(checkpoint: Checkpoint, from: number, end: number, maxBytes?: number): Range {
   const isSparse = 2 * checkpoint.left < checkpoint.endOffset - from;
   const only = isSparse ? checkpoint.offsetsLeft().filter((offset) => offset >= from) : undefined;
-  return { offset: from, endOffset: end, maxMessages: end - from, only };
+  return { offset: from, endOffset: end, maxMessages: end - from, only, maxBytes };
 }
 
 /** Turns the error of a rejected promise into a refusal. */

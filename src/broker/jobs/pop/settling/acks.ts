@@ -178,13 +178,12 @@ export class PopAcks {
    */
   #free(held: readonly Held[]): () => void {
     const { gate } = this.#parts;
-    const ends = held.flatMap(({ queue, checkpoint, from, to }) => {
+    const ends: (() => void)[] = [];
+    for (const { queue, checkpoint, from, to } of held) {
       const index = KeyIndex.of(queue);
-      return [
-        gate.finishing(checkpoint, from, to),
-        ...(index === null ? [] : [index.ending(checkpoint, from, to, 'finishing')]),
-      ];
-    });
+      ends.push(gate.finishing(checkpoint, from, to));
+      if (index !== null) ends.push(index.ending(checkpoint, from, to, 'finishing'));
+    }
     return () => {
       for (const end of ends) end();
     };

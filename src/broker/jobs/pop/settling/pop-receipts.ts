@@ -381,6 +381,8 @@ export class PopReceipts {
    * the pop.
    */
   returnMissed(request: PopRequest, key: RequestKey | null): void {
+    if (request.attempt === undefined) return;
+
     const { context, consumers } = this.#parts;
     const isHeld = ({ group, topicId, queueId, checkpoint }: Delivered): boolean =>
       context.state.pop.queue(group, topicId, queueId)?.checkpoints.has(checkpoint) === true;

@@ -1,17 +1,34 @@
+import { Fifo } from '../../../../base/fifo.ts';
 import type { QueueState, TopicState } from '../../../admin/topics/state/topics.ts';
 import type { Room, Take } from '../serving/plans.ts';
 
 /** Any read covers this many batches, and each message may be one. */
 const MAX_TAKE = 512;
+const NO_GROWTH = { messages: 0, bytes: 0 } as const;
 
-interface Size {
+/** What is on its way to one queue. */
+interface Growth {
+  readonly forecast: Forecast;
+  readonly queue: QueueState;
   messages: number;
   bytes: number;
 }
 
-interface Batch extends Readonly<Size> {
+/** Of one topic. It lasts as long as the topic and the leadership, so a send allocates no table. */
+interface Forecast {
+  /** By queue id. */
+  readonly byQueue: (Growth | undefined)[];
+  /** The queues that are about to grow, in the order of their first batches. */
+  readonly growing: QueueState[];
+  /** Index of the last batch that the forecast leaves out. */
+  missedIndex: number;
+}
+
+interface Batch {
   readonly index: number;
-  readonly queue: QueueState;
+  readonly growth: Growth;
+  readonly messages: number;
+  readonly bytes: number;
 }
 
 /**
@@ -20,34 +37,47 @@ interface Batch extends Readonly<Size> {
  */
 export class Arrivals {
   /** In log order. */
-  #batches: Batch[] = [];
-  readonly #byTopic = new Map<TopicState, Map<QueueState, Size>>();
-  /** Index of the last batch that the forecast leaves out. */
-  #missed = new WeakMap<TopicState, number>();
+  readonly #batches = new Fifo<Batch>();
+  #forecasts = new WeakMap<TopicState, Forecast>();
   #appliedIndex = 0;
 
   has(topic: TopicState): boolean {
-    return this.#byTopic.has(topic);
+    return this.queuesOf(topic).length > 0;
   }
 
   /** The queues of a topic that are about to grow. */
-  queuesOf(topic: TopicState): Iterable<QueueState> {
-    return this.#byTopic.get(topic)?.keys() ?? [];
+  queuesOf(topic: TopicState): readonly QueueState[] {
+    return this.#forecasts.get(topic)?.growing ?? [];
   }
 
   /** The offset at which a queue is going to end. */
   endOf(queue: QueueState): number {
-    return queue.nextOffset + (this.#byTopic.get(queue.topic)?.get(queue)?.messages ?? 0);
+    return queue.nextOffset + (this.#growthOf(queue)?.messages ?? 0);
   }
 
-  add(batch: Batch): void {
-    const { queue, messages, bytes } = batch;
-    const queues = this.#byTopic.get(queue.topic) ?? new Map<QueueState, Size>();
-    const size = queues.get(queue) ?? { messages: 0, bytes: 0 };
-    size.messages += messages;
-    size.bytes += bytes;
-    this.#byTopic.set(queue.topic, queues.set(queue, size));
-    this.#batches.push(batch);
+  #growthOf({ topic, queueId }: QueueState): Growth | undefined {
+    return this.#forecasts.get(topic)?.byQueue[queueId];
+  }
+
+  #forecastOf(topic: TopicState): Forecast {
+    let forecast = this.#forecasts.get(topic);
+    if (forecast === undefined) {
+      forecast = { byQueue: [], growing: [], missedIndex: 0 };
+      this.#forecasts.set(topic, forecast);
+    }
+    return forecast;
+  }
+
+  /** @param messages at least one */
+  add({ index, queue, messages, bytes }: { index: number; queue: QueueState; messages: number; bytes: number }): void {
+    const forecast = this.#forecastOf(queue.topic);
+    forecast.byQueue[queue.queueId] ??= { forecast, queue, messages: 0, bytes: 0 };
+    const growth = forecast.byQueue[queue.queueId] as Growth;
+
+    if (growth.messages === 0) forecast.growing.push(queue);
+    growth.messages += messages;
+    growth.bytes += bytes;
+    this.#batches.push({ index, growth, messages, bytes });
   }
 
   /**
@@ -55,27 +85,22 @@ export class Arrivals {
    * fairness.
    */
   miss(topic: TopicState, index: number): void {
-    this.#missed.set(topic, index);
+    this.#forecastOf(topic).missedIndex = index;
   }
 
   /** Whether the forecast has all proposed batches of the topic. */
   isComplete(topic: TopicState): boolean {
-    return (this.#missed.get(topic) ?? 0) <= this.#appliedIndex;
+    return (this.#forecasts.get(topic)?.missedIndex ?? 0) <= this.#appliedIndex;
   }
 
   applied(appliedIndex: number): void {
     this.#appliedIndex = appliedIndex;
-    let count = 0;
-    for (const { index, queue, messages, bytes } of this.#batches) {
-      if (index > appliedIndex) break;
-      count++;
-      const queues = this.#byTopic.get(queue.topic) as Map<QueueState, Size>;
-      const size = queues.get(queue) as Size;
-      size.messages -= messages;
-      size.bytes -= bytes;
-      if (size.messages === 0 && queues.delete(queue) && queues.size === 0) this.#byTopic.delete(queue.topic);
+    while ((this.#batches.first?.index ?? Number.POSITIVE_INFINITY) <= appliedIndex) {
+      const { growth, messages, bytes } = this.#batches.shift() as Batch;
+      growth.messages -= messages;
+      growth.bytes -= bytes;
+      if (growth.messages === 0) remove(growth.forecast.growing, growth.queue);
     }
-    if (count > 0) this.#batches.splice(0, count);
   }
 
   /**
@@ -85,7 +110,7 @@ export class Arrivals {
   takes(starts: Iterable<Omit<Take, 'count'>>, room: Room): Take[] {
     const takes: Take[] = [];
     for (const { queue, from } of starts) {
-      const { messages = 0, bytes = 0 } = this.#byTopic.get(queue.topic)?.get(queue) ?? {};
+      const { messages, bytes } = this.#growthOf(queue) ?? NO_GROWTH;
       const left = queue.nextOffset + messages - from;
       if (left <= 0) continue;
       if (bytes > room.bytes) break;
@@ -99,8 +124,13 @@ export class Arrivals {
   }
 
   clear(): void {
-    this.#batches = [];
-    this.#byTopic.clear();
-    this.#missed = new WeakMap();
+    this.#batches.clear();
+    this.#forecasts = new WeakMap();
   }
+}
+
+/** The queue is usually the first, because batches are applied in the order of their arrival. */
+function remove(queues: QueueState[], queue: QueueState): void {
+  if (queues[0] === queue) queues.shift();
+  else queues.splice(queues.indexOf(queue), 1);
 }
