@@ -13,6 +13,11 @@ const VISIT_MS = 500;
  * A broker group is asked last for this time after it did not answer, because each try costs the other groups seconds.
  */
 const UNREACHABLE_MS = 15_000;
+/**
+ * A call whose wait is over goes on for this long while it gets only messages that cannot run, such as expired ones.
+ * An empty result would say that nothing waits behind them.
+ */
+const MAX_PASSING_MS = 20_000;
 
 export interface RotationPorts {
   /** As PopSource.pop(). */
@@ -34,7 +39,7 @@ export class RotationMemory {
 
 /**
  * Serves direct calls of pop(): asks the sources in rotation until one has messages. An empty result means that all
- * have answered.
+ * have answered, and that none had a message left.
  */
 export class PopRotation {
   readonly #core: ClientCore;
@@ -50,7 +55,7 @@ export class PopRotation {
   /**
    * @param endMs monotonic ms at which the wait ends
    * @throws LedgerError a broker's refusal; or the error of a broker group that does not answer, if the others have no
-   * messages
+   * messages; BUSY if the messages that cannot run do not end
    */
   async pop(sources: readonly PopSource[], maxMessages: number, endMs: number): Promise<PoppedMessage[]> {
     const nowMs = this.#core.io.clock.monotonicMs();
@@ -104,11 +109,17 @@ export class PopRotation {
       this.#memory.unreachable.delete(source.brokerName);
       if (popped !== null && popped.length > 0) return popped;
       idle = popped === null ? idle + 1 : 0;
-      if (asked < sources.length) continue;
+      if (popped !== null && clock.monotonicMs() >= endMs + MAX_PASSING_MS) throw stillPassing(source);
+      if (idle < sources.length) continue;
       if (clock.monotonicMs() >= endMs) break;
-      const pauseMs = idle < sources.length ? 0 : pause.afterEmptyMs(askedMs, visitMs);
+      const pauseMs = pause.afterEmptyMs(askedMs, visitMs);
       if (pauseMs > 0) await this.#core.sleep(Math.min(pauseMs, endMs - clock.monotonicMs()));
     }
     return [];
   }
+}
+
+function stillPassing({ topic }: PopSource): LedgerError {
+  const cause = `for ${MAX_PASSING_MS / 1_000} s, all messages of ${topic} had expired, waited for others or were invalid`;
+  return new LedgerError('BUSY', `${cause}; try again to get those behind them`);
 }
