@@ -136,10 +136,9 @@ export class PeerFrameWriter {
    * sent in the order of these calls, each followed by its `payloadBytes` bytes of payload.
    */
   encodeFrameHeader(into: Uint8Array, at: number, type: PeerFrameType, headBytes: number, payloadBytes: number): void {
-    assert(
-      headBytes <= MAX_PEER_HEAD_BYTES && payloadBytes <= MAX_PEER_PAYLOAD_BYTES,
-      `peer frame too large: ${headBytes}, ${payloadBytes}`,
-    );
+    const isTooLarge = headBytes > MAX_PEER_HEAD_BYTES || payloadBytes > MAX_PEER_PAYLOAD_BYTES;
+    if (isTooLarge) assert(false, `peer frame too large: ${headBytes}, ${payloadBytes}`);
+
     this.#sequence += 1;
     into[at + At.magic] = MAGIC;
     into[at + At.type] = type;
@@ -270,7 +269,8 @@ export class PeerFrameParser {
     if (readU53(header, At.sequence) !== this.#sequence + 1)
       throw new PeerFrameError('badSequence', `expected ${this.#sequence + 1}`);
     this.#sequence += 1;
-    this.#head = this.#headMemory.subarray(0, headBytes);
+    // Most frames of a link have the same type, and can share the view.
+    if (this.#head.length !== headBytes) this.#head = this.#headMemory.subarray(0, headBytes);
   }
 
   #verifyMac(): void {
