@@ -14,7 +14,7 @@ import {
   MAX_ENTRY_BODY_BYTES,
   MAX_GROUP_BYTES,
 } from './layout.ts';
-import type { EntryView, GroupFault, GroupHeader } from './types.ts';
+import type { CheckedGroup, EntryView, GroupFault, GroupHeader } from './types.ts';
 
 export type { GroupHeader } from './types.ts';
 
@@ -51,7 +51,7 @@ export function writeEntry(
   writeU16(into, at + Entry.queueId, fields.queueId);
   writeU32(into, at + Entry.topicId, fields.topicId);
   writeU32(into, at + Entry.bodyChecksum, fields.bodyChecksum);
-  into.fill(0, at + Entry.previousChecksum + 4, at + Entry.checksum);
+  writeU53(into, at + Entry.reserved, 0);
 
   into.set(body, at + ENTRY_HEADER_BYTES);
 }
@@ -89,7 +89,7 @@ export function writeGroupHeader(into: Uint8Array, at: number, header: GroupHead
   writeU32(into, at + Group.dataBytes, header.dataBytes);
   writeU32(into, at + Group.previousChecksum, header.previousChecksum);
   writeU32(into, at + Group.version, FORMAT_VERSION);
-  into.fill(0, at + Group.version + 4, at + Group.checksum);
+  writeU53(into, at + Group.reserved, 0);
   writeU32(into, at + Group.checksum, shortCrc32(into, at, at + Group.checksum));
 
   into.fill(0, at + header.dataBytes, at + header.sizeBytes);
@@ -201,12 +201,11 @@ function misplaced(header: GroupHeader, expected: ExpectedGroup): GroupFault | n
 }
 
 /** Like verifyGroup(), for a group whose bytes were verified before: only checks that it continues the log. */
-export function continues<Checked extends { readonly header: GroupHeader }>(
-  group: Checked,
-  expected: ExpectedGroup,
-): (Checked & { readonly ok: true }) | { readonly ok: false; readonly reason: GroupFault } {
-  const reason = misplaced(group.header, expected);
-  return reason === null ? { ok: true, ...group } : { ok: false, reason };
+export function continues(group: CheckedGroup, expected: ExpectedGroup): VerifiedGroup {
+  const { header, lastChecksum } = group;
+  const reason = misplaced(header, expected);
+  if (reason !== null) return { ok: false, reason, at: 0, badBytes: GROUP_HEADER_BYTES, header };
+  return { ok: true, header, lastChecksum };
 }
 
 function entryHeaderFault(

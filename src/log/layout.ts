@@ -18,6 +18,7 @@ export const Group = {
   dataBytes: 40,
   previousChecksum: 44,
   version: 48,
+  reserved: 52,
   checksum: 60,
 } as const;
 
@@ -36,6 +37,7 @@ export const Entry = {
   topicId: 40,
   bodyChecksum: 44,
   previousChecksum: 48,
+  reserved: 52,
   checksum: 60,
 } as const;
 

@@ -6,6 +6,8 @@ import type { GroupMeta } from './types.ts';
 
 /** Number of newest groups that are known exactly: 13 s of log at 5,000 groups a second, in 1.3 MiB. */
 export const EXACT_GROUPS = 65_536;
+/** Number of newest groups that a lookup tries one by one. */
+const RECENT_GROUPS = 16;
 /** Approximate distance between two marks. A mark is a known group start in the older part of the log. */
 const MARK_STRIDE_BYTES = 1024 * 1024;
 /** Enough for 64 GiB of log at the first stride. At the limit every other mark is dropped and the stride doubles. */
@@ -135,14 +137,13 @@ export class GroupIndex {
   }
 
   append(group: GroupMeta): void {
-    assert(group.firstIndex === this.#lastIndex + 1, `group at ${group.firstIndex} does not follow ${this.#lastIndex}`);
-    assert(group.lastIndex >= group.firstIndex, `empty group at ${group.firstIndex}`);
-    assert(
-      group.position >= this.#endPosition,
-      `group at position ${group.position} lies before the end ${this.#endPosition}`,
-    );
-    assert(group.sizeBytes > 0 && group.sizeBytes <= 0xffff_ffff, `group of ${group.sizeBytes} bytes`);
-    assert(group.term >= this.lastTerm, `term goes back from ${this.lastTerm} to ${group.term}`);
+    // The messages are built only on failure: they would cost more than the rest of this method.
+    const { firstIndex, term, position, sizeBytes } = group;
+    if (firstIndex !== this.#lastIndex + 1) assert(false, `group at ${firstIndex} does not follow ${this.#lastIndex}`);
+    if (group.lastIndex < firstIndex) assert(false, `empty group at ${firstIndex}`);
+    if (position < this.#endPosition) assert(false, `group at ${position} lies before the end ${this.#endPosition}`);
+    if (!(sizeBytes > 0 && sizeBytes <= 0xffff_ffff)) assert(false, `group of ${sizeBytes} bytes`);
+    if (!(term >= this.lastTerm)) assert(false, `term goes back from ${this.lastTerm} to ${term}`);
     assertU53(group.position + group.sizeBytes, 'endPosition');
     assertU53(group.lastIndex, 'lastIndex');
 
@@ -348,7 +349,8 @@ export class GroupIndex {
    * positions. The run has at least one group or, where only marks are known, at least the groups up to the next mark.
    */
   rangeEnd(fromIndex: number, maxBytes: number): number {
-    assert(fromIndex > this.#startIndex && fromIndex <= this.#lastIndex, `range from ${fromIndex} is outside the log`);
+    const isInLog = fromIndex > this.#startIndex && fromIndex <= this.#lastIndex;
+    if (!isInLog) assert(false, `range from ${fromIndex} is outside the log`);
 
     const limit = this.positionAtOrBelow(fromIndex) + maxBytes;
     if (this.#endPosition <= limit) return this.#lastIndex;
@@ -413,8 +415,10 @@ export class GroupIndex {
   /** Offset in the ring of the last group that starts at or below `index`. The caller makes sure that there is one. */
   #ringAtOrBelow(index: number): number {
     const last = this.#ringCount - 1;
-    // Most lookups are for the last group.
-    if (this.#firstIndexOf(last) <= index) return last;
+    // Most lookups are for a group that is not applied yet. A binary search would touch memory all over the ring.
+    for (let at = last; at >= Math.max(0, last - RECENT_GROUPS); at--) {
+      if (this.#firstIndexOf(at) <= index) return at;
+    }
     return lastWhere(0, last, (group) => this.#firstIndexOf(group) <= index);
   }
 

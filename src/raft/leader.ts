@@ -5,7 +5,7 @@ import { MAX_REPLICAS } from './quorum.ts';
 import { ReadQueue } from './read-index.ts';
 import type { AppendResponse, GroupMeta, HeartbeatResponse, PeerStatus, ReplicaId, SnapshotResponse } from './types.ts';
 
-const NO_GROUPS: readonly GroupMeta[] = Object.freeze([]);
+const NO_GROUPS: readonly GroupMeta[] = [];
 
 /**
  * One term of leadership: replication, commit index, check-quorum, reads, transfer. Ends with the term or when the
@@ -158,7 +158,7 @@ export class Leader {
   }
 
   propose(group: GroupMeta): boolean {
-    assert(group.term === this.#core.term, `proposal of term ${group.term} in term ${this.#core.term}`);
+    if (group.term !== this.#core.term) assert(false, `proposal of term ${group.term} in term ${this.#core.term}`);
 
     // The wait for an idle disk begins with this group, however long ago the last tick was.
     if (this.#core.storedIndex === this.#core.log.lastIndex) this.#storedSeenMs = this.#core.nowMs;
@@ -431,7 +431,7 @@ export class Leader {
   #sendAppend(peer: Progress, firstIndex: number, lastIndex: number): void {
     const { outbox, config, term, log, commitIndex } = this.#core;
     const prevTerm = log.termAt(firstIndex - 1);
-    assert(prevTerm !== null, `no term is known at ${firstIndex - 1}`);
+    if (prevTerm === null) assert(false, `no term is known at ${firstIndex - 1}`);
 
     peer.sentCommit = Math.max(peer.sentCommit, Math.min(commitIndex, lastIndex));
     outbox.messages.push({

@@ -1,8 +1,9 @@
 import type { Effects, GroupMeta, HardState, Message, Role, StoreEffect } from './types.ts';
 
-const NO_MESSAGES: readonly Message[] = Object.freeze([]);
-const NO_STORE: readonly StoreEffect[] = Object.freeze([]);
-const NO_READS: Effects['reads'] = Object.freeze([]);
+// They are not frozen, because V8 loops slowly over arrays of mixed kinds.
+const NO_MESSAGES: readonly Message[] = [];
+const NO_STORE: readonly StoreEffect[] = [];
+const NO_READS: Effects['reads'] = [];
 
 /** Collects the effects until the driver takes them. */
 export class Outbox {

@@ -468,8 +468,10 @@ export class Raft implements RaftCore {
 
   /** Any message of this term's leader counts as contact, even an append that will be rejected. */
   #heardLeader(from: ReplicaId): void {
-    assert(this.#core.role !== 'leader', `two leaders in term ${this.#core.term}: ${this.#core.config.id} and ${from}`);
-    this.#becomeFollower(this.#core.term, from);
+    const { role, term, config } = this.#core;
+    if (role === 'leader') assert(false, `two leaders in term ${term}: ${config.id} and ${from}`);
+
+    this.#becomeFollower(term, from);
     this.#election.leaderHeard();
   }
 

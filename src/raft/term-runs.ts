@@ -25,7 +25,7 @@ export class TermRuns {
 
   append(firstIndex: number, term: number): void {
     const last = this.lastTerm(0);
-    assert(term >= last, `term goes back from ${last} to ${term} at index ${firstIndex}`);
+    if (term < last) assert(false, `term goes back from ${last} to ${term} at index ${firstIndex}`);
     if (this.#count > 0 && term === last) return;
 
     assert(this.#count < MAX_TERM_RUNS, 'more terms in the log than MAX_TERM_RUNS');
@@ -39,7 +39,7 @@ export class TermRuns {
   /** Term at `index`, which the caller knows to be in the log. */
   termAt(index: number): number {
     const run = this.#runAt(index);
-    assert(run >= 0, `no term is known at ${index}`);
+    if (run < 0) assert(false, `no term is known at ${index}`);
     return this.#term[run] as number;
   }
 

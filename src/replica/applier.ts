@@ -270,7 +270,8 @@ export class Applier {
   /** @returns whether the entry was applied. If not, the step is over, and it must be offered again */
   #offer(entry: EntryView): boolean {
     if (this.#stepIsOver || this.#stopped) return false;
-    assert(entry.index === this.#appliedIndex + 1, `apply out of order: ${entry.index} after ${this.#appliedIndex}`);
+    const isNext = entry.index === this.#appliedIndex + 1;
+    if (!isNext) assert(false, `apply out of order: ${entry.index} after ${this.#appliedIndex}`);
 
     const segment = Math.floor(entry.position / this.#ports.segmentBytes);
     if (!this.#isPrepared(entry)) return false;

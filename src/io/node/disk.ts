@@ -91,10 +91,9 @@ class NodeDiskFile implements DiskFile {
 
   write(bytes: Uint8Array, position: number): Promise<void> {
     // tmpfs accepts unaligned direct writes. This check finds such a mistake on every file system.
-    assert(
-      this.alignmentBytes === 1 || (bytes.byteOffset | bytes.length | position) % this.alignmentBytes === 0,
-      `write not aligned: ${bytes.byteOffset} ${bytes.length} ${position}`,
-    );
+    const isAligned = (bytes.byteOffset | bytes.length | position) % this.alignmentBytes === 0;
+    if (!isAligned) assert(false, `write not aligned: ${bytes.byteOffset} ${bytes.length} ${position}`);
+
     return new Promise((resolve, reject) => this.#writeFrom(bytes, 0, position, resolve, reject));
   }
 
