@@ -1,6 +1,7 @@
 import type { Clock, Timer } from '../io/clock.ts';
 import type { Scheduler } from '../io/scheduler.ts';
 import type { ClosedGroup, Log } from '../log/types.ts';
+import { Gathering } from './gathering.ts';
 import { encodeMembership, type GroupMembership, membershipChecksum } from './membership/membership.ts';
 import { EntryType, type ProposeRefusal } from './types.ts';
 
@@ -19,6 +20,8 @@ export interface ProposerPorts {
   readonly clock: Clock;
   readonly scheduler: Scheduler;
   readonly log: Log;
+  /** As in Io. */
+  busyMs(): number;
   /** Term in which this replica leads; 0 when it does not lead. */
   leadingTerm(): number;
   canPropose(sizeBytes: number): boolean;
@@ -30,19 +33,32 @@ export interface ProposerPorts {
   closed(group: ClosedGroup, membership: GroupMembership | null): void;
 }
 
+/** A group that is closed but not committed. */
+interface GroupInFlight {
+  readonly lastIndex: number;
+  readonly closedAtMs: number;
+  readonly urgentEntries: number;
+}
+
 /** Appends proposals to write groups and decides when a group is closed. */
 export class Proposer {
   readonly #ports: ProposerPorts;
-  /** Last index of each group that is closed but not committed, oldest first. */
-  #inFlight: number[] = [];
+  readonly #gathering: Gathering;
+  /** Oldest first. */
+  #inFlight: GroupInFlight[] = [];
+  /** Entries that must not wait: in the open group, and in all uncommitted groups including that one. */
+  #urgentOpen = 0;
+  #urgentUncommitted = 0;
   #turnEndAwaited = false;
   /** The open group has an entry that must not wait, or its entries have waited long enough. */
   #isUrgent = false;
   #waitTimer: Timer | null = null;
+  #gatherTimer: Timer | null = null;
   #beforeClose: (() => void)[] = [];
 
   constructor(ports: ProposerPorts) {
     this.#ports = ports;
+    this.#gathering = new Gathering(() => ports.busyMs());
   }
 
   /** @param mayWait as in ReplicaApi.propose() */
@@ -67,6 +83,11 @@ export class Proposer {
     if (index === 'full') return 'tooManyUncommitted';
     if (index === 'poisoned') return 'poisoned';
 
+    if (!mayWait) {
+      this.#urgentOpen++;
+      this.#urgentUncommitted++;
+    }
+
     if (!mayWait || log.openBytes >= EAGER_CLOSE_BYTES) {
       this.hurry();
     } else if (!this.#isUrgent) {
@@ -81,11 +102,13 @@ export class Proposer {
     if (this.#turnEndAwaited) return;
 
     this.#turnEndAwaited = true;
-    this.#ports.scheduler.endOfTurn(() => {
-      this.#turnEndAwaited = false;
-      this.#closeWhenDue();
-    });
+    this.#ports.scheduler.endOfTurn(this.#turnEnds);
   }
+
+  readonly #turnEnds = (): void => {
+    this.#turnEndAwaited = false;
+    this.#closeWhenDue();
+  };
 
   /** As ReplicaApi.beforeGroupCloses(). */
   beforeClose(callback: () => void): void {
@@ -112,18 +135,23 @@ export class Proposer {
 
   /** The commit index has advanced, which frees capacity for the next group. */
   committed(commitIndex: number): void {
-    const before = this.#inFlight.length;
-    while (this.#inFlight.length > 0 && (this.#inFlight[0] as number) <= commitIndex) {
-      this.#inFlight.shift();
+    const senders = this.#urgentUncommitted;
+    let newest: GroupInFlight | null = null;
+    while (this.#inFlight.length > 0 && (this.#inFlight[0] as GroupInFlight).lastIndex <= commitIndex) {
+      newest = this.#inFlight.shift() as GroupInFlight;
+      this.#urgentUncommitted -= newest.urgentEntries;
     }
+    if (newest === null) return;
 
-    if (this.#inFlight.length < before) this.#closeWhenDue();
+    this.#gathering.committed(this.#ports.clock.monotonicMs() - newest.closedAtMs, senders);
+    this.#closeWhenDue();
   }
 
   /** Closes the open group. Needed before anything that may end this leadership, and for a new leader's no-op. */
   flush(): void {
     const { log } = this.#ports;
     this.#endWait(false);
+    this.#endGathering();
     if (this.#ports.leadingTerm() === 0) {
       log.discardOpen();
       return;
@@ -137,7 +165,10 @@ export class Proposer {
   reset(): void {
     this.#ports.log.discardOpen();
     this.#inFlight = [];
+    this.#urgentOpen = 0;
+    this.#urgentUncommitted = 0;
     this.#endWait(false);
+    this.#endGathering();
   }
 
   #endWait(isUrgent: boolean): void {
@@ -146,13 +177,22 @@ export class Proposer {
     this.#waitTimer = null;
   }
 
+  #endGathering(): void {
+    if (this.#gatherTimer !== null) this.#ports.clock.clearTimer(this.#gatherTimer);
+    this.#gatherTimer = null;
+  }
+
   /** @param membership the one in the newest closed group */
   #handOver(membership: GroupMembership | null = null): void {
     const closed = this.#ports.log.takeClosed();
-    closed.forEach((group, at) => {
-      this.#inFlight.push(group.meta.lastIndex);
-      this.#ports.closed(group, at === closed.length - 1 ? membership : null);
-    });
+    for (const group of closed) {
+      const closedAtMs = this.#ports.clock.monotonicMs();
+      this.#inFlight.push({ lastIndex: group.meta.lastIndex, closedAtMs, urgentEntries: this.#urgentOpen });
+      this.#urgentOpen = 0;
+      this.#gathering.closed(closedAtMs);
+
+      this.#ports.closed(group, group === closed.at(-1) ? membership : null);
+    }
   }
 
   #closeWhenDue(): void {
@@ -162,7 +202,20 @@ export class Proposer {
     const waitsForCommit = this.#inFlight.length >= MAX_GROUPS_IN_FLIGHT && openBytes < EAGER_CLOSE_BYTES;
     if (waitsForCommit) return;
 
+    const { clock } = this.#ports;
+    const gatherMs = this.#gathering.waitMs(this.#urgentOpen, openBytes, clock.monotonicMs());
+    if (gatherMs > 0) {
+      this.#gatherTimer ??= clock.setTimer(Math.ceil(gatherMs), this.#gatherTimerFired);
+      return;
+    }
+
     for (const callback of this.#beforeClose.splice(0)) callback();
     this.flush();
   }
+
+  readonly #gatherTimerFired = (): void => {
+    this.#gatherTimer = null;
+    // The group closes at the end of the turn, so that it also gets the requests that the sockets hold.
+    if (this.#isUrgent) this.hurry();
+  };
 }

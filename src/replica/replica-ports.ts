@@ -21,6 +21,8 @@ export interface ReplicaPorts {
   readonly brokerName: string;
   readonly clock: Clock;
   readonly scheduler: Scheduler;
+  /** As in Io. */
+  readonly busyMs?: (() => number) | undefined;
   readonly raft: RaftCore;
   readonly log: Log;
   readonly hardState: HardStateFile;

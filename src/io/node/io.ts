@@ -1,3 +1,4 @@
+import { performance } from 'node:perf_hooks';
 import type { Io } from '../io.ts';
 import { NodeClock } from './clock.ts';
 import { descriptorLimit } from './descriptors.ts';
@@ -23,6 +24,7 @@ export function nodeIo(options: NodeIoOptions = {}): Io {
     random: new NodeRandom(),
     disk: new NodeDisk(options.disk, scheduler),
     net: new NodeNet({}, options.tls, scheduler),
+    busyMs: () => performance.now() - performance.nodeTiming.idleTime,
     output: standardOutput(1),
     descriptorLimit: descriptorLimit(),
   };

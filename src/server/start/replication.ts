@@ -24,6 +24,7 @@ export function makeReplica(
     brokerName: config.brokerName,
     clock,
     scheduler: io.scheduler,
+    busyMs: io.busyMs,
     disk,
     directory: config.dataDir,
     raft,

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import type { ClosedGroup } from '../../../src/log/types.ts';
+import { MAX_GATHER_MS, MIN_SENDERS } from '../../../src/replica/gathering.ts';
 import { MAX_GROUPS_IN_FLIGHT, MAX_WAIT_MS, Proposer } from '../../../src/replica/proposer.ts';
 import { EntryType } from '../../../src/replica/types.ts';
 import { countingScheduler } from '../../tools/support/counting-scheduler.ts';
@@ -11,11 +12,12 @@ async function rig() {
   const clock = new ManualClock();
   const { log } = await leaderLog(clock);
   const closed: ClosedGroup[] = [];
-  const state = { term: 1, allowed: true };
+  const state = { term: 1, allowed: true, busyMs: 0 };
   const proposer = new Proposer({
     clock,
     scheduler: countingScheduler(clock),
     log,
+    busyMs: () => state.busyMs,
     leadingTerm: () => state.term,
     canPropose: () => state.allowed,
     logTimeMs: () => 1000,
@@ -103,5 +105,78 @@ describe('proposer', () => {
     state.allowed = false;
     expect(propose(1)).toBe('tooManyUncommitted');
     expect(log.openBytes).toBe(0);
+  });
+});
+
+describe('gathering', () => {
+  /** A leader that has committed rounds in which every sender had one entry. */
+  async function afterRounds({ senders = 32, workMs = 3, commitMs = 1, mayWait = false } = {}) {
+    const parts = await rig();
+    const { clock, log, state, proposer, propose } = parts;
+    const send = async (count: number, sizeBytes = 100): Promise<void> => {
+      for (let i = 0; i < count; i++) propose(i, sizeBytes);
+      await clock.run(0);
+    };
+
+    for (let round = 0; round < 40; round++) {
+      state.busyMs += workMs;
+      for (let i = 1; i < senders; i++) propose(i, 100, mayWait);
+      await send(1);
+      await clock.run(commitMs);
+      proposer.committed(log.lastIndex);
+    }
+    return { ...parts, send };
+  }
+
+  test('a busy leader keeps the group open for three quarters of the senders', async () => {
+    const { log, send } = await afterRounds();
+    await send(23);
+    expect(log.openBytes).toBeGreaterThan(0);
+    await send(1);
+    expect(log.openBytes).toBe(0);
+  });
+
+  test.each([
+    { workMs: 3, intervalMs: 6 },
+    { workMs: 500, intervalMs: MAX_GATHER_MS },
+  ])('with $workMs ms of work, a group waits until $intervalMs ms after the last', async ({ workMs, intervalMs }) => {
+    const { clock, log, proposer, send } = await afterRounds({ workMs });
+    await send(1);
+    await clock.run(intervalMs - 2);
+    expect(log.openBytes).toBeGreaterThan(0);
+    await clock.run(1);
+    expect(log.openBytes).toBe(0);
+
+    // The other senders have left, so the one that remains does not wait again.
+    proposer.committed(log.lastIndex);
+    await send(1);
+    expect(log.openBytes).toBe(0);
+  });
+
+  test.each([
+    ['the replicas are distant, or their disks slow', { commitMs: 5 }],
+    ['the leader has little work', { workMs: 0.5 }],
+    ['there are few senders', { senders: MIN_SENDERS - 1 }],
+    ['the other entries were in no hurry', { mayWait: true }],
+  ])('no group waits if %s', async (_, load) => {
+    const { log, send } = await afterRounds(load);
+    await send(1);
+    expect(log.openBytes).toBe(0);
+  });
+
+  test('a large batch does not wait, nor does a crowd of many more senders', async () => {
+    const { log, send } = await afterRounds({ senders: 200 });
+    await send(1, 64 * 1024);
+    expect(log.openBytes).toBe(0);
+    await send(32);
+    expect(log.openBytes).toBe(0);
+  });
+
+  test('the end of the leadership ends the wait', async () => {
+    const { clock, proposer, send } = await afterRounds();
+    await send(1);
+    const timers = clock.armedCount;
+    proposer.reset();
+    expect(clock.armedCount).toBe(timers - 1);
   });
 });
