@@ -1,6 +1,5 @@
 import { type QueueState, queueKey, type TopicState } from '../../broker/admin/topics/state/topics.ts';
-import { reachedIn } from '../../broker/jobs/job-state.ts';
-import { placeOf } from '../../broker/jobs/pop/state/pop-queue.ts';
+import { QueueEnds } from '../../broker/jobs/state/queue-ends.ts';
 import { readsTopic } from '../../broker/jobs/state/worker-groups.ts';
 import type { HalfMessage } from '../../broker/sending/transactions/state/half-messages.ts';
 import type { BrokerStateMachine } from '../../broker/state/state-machine.ts';
@@ -145,12 +144,11 @@ export class TailReader {
   /** A removed job counts, too. A dead letter does not, unless an operator has removed or retried it. */
   #hasFinished(group: string, queue: QueueState, offset: number): boolean {
     const { state } = this.#tail;
-    const key = queueKey(queue.topic.id, queue.queueId);
-    if (state.pop.removed.of(placeOf(group, queue))?.has(offset) === true) return true;
-    const popped = state.pop.queuesOf(group)?.get(key);
-    if (offset >= reachedIn(state, group, queue) || popped?.waiting.has(offset) || popped?.checkpointWith(offset))
-      return false;
+    const end = new QueueEnds(state, group, queue).endOf(offset);
+    if (end === 'removed') return true;
+    if (end === null || end === 'sentBack' || end === 'deleted') return false;
 
+    const key = queueKey(queue.topic.id, queue.queueId);
     const letter = this.#letters.get(letterKey(dlqTopicOf(group), key, offset));
     if (letter === undefined) return true;
     const firstLetter = state.topics.named(dlqTopicOf(group))?.queues[0]?.minOffset ?? 0;

@@ -68,7 +68,15 @@ export const POP_CANARIES: readonly Canary[] = [
     caughtBy: ['wrong backlog'],
     workloads: ['pop'],
     faults: ['transfer'],
-    plant: () => patch(PopQueue.prototype, 'doneAhead', () => () => 0),
+    plant: () =>
+      patch(
+        PopQueue.prototype,
+        'leftFrom',
+        () =>
+          function (this: PopQueue, offset: number) {
+            return Math.max(0, this.cursor - Math.max(offset, this.doneOffset()));
+          },
+      ),
   },
   {
     name: 'a popped message stays invisible for ever',

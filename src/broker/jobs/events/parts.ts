@@ -4,7 +4,7 @@ import type { BrokerContext } from '../../context.ts';
 import type { MessageIdIndex } from '../../ports.ts';
 import type { StoredEntries } from '../../storage/search/stored-entries.ts';
 import type { Reader } from '../../streams/pull/reader.ts';
-import { placeOf } from '../pop/state/pop-queue.ts';
+import { QueueEnds } from '../state/queue-ends.ts';
 import { JournalReader } from './journal-reader.ts';
 
 /** Of the errors, stacks, lines and results in one answer. */
@@ -29,6 +29,5 @@ export function isRemovedAt(
   queue: QueueState,
   offset: number,
 ): boolean {
-  const { removed, skipped } = context.state.pop;
-  return [removed, skipped.maybeRemoved].some((table) => table.has(placeOf(group, queue), offset));
+  return new QueueEnds(context.state, group, queue).mayBeRemoved(offset);
 }

@@ -13,6 +13,7 @@
  * removal without a filter reaches such jobs. It begins with one command that hides all results of the job queue. After
  * the queues, it reads the journal, where a place is [`IN_JOURNAL`, end of the walk in log time, place in the journal].
  */
+
 import { LedgerError } from '../../../protocol/errors.ts';
 import { formatMessageId, parseMessageId } from '../../../protocol/message-id.ts';
 import { RESULTS_TOPICS } from '../../../protocol/names.ts';
@@ -27,13 +28,14 @@ import { JobRuns } from '../events/job-runs.ts';
 import type { Fact, Facts } from '../events/journal-reader.ts';
 import type { EventParts } from '../events/parts.ts';
 import { BLOCK } from '../events/state/journal.ts';
-import { isForgotten, type JobStates, reachedIn, SKIPPED, type State } from '../job-state.ts';
+import { isForgotten, type JobStates, type State } from '../job-state.ts';
 import { topicFor } from '../kept-results/state.ts';
 import type { Candidate, Scope } from '../lists/candidates.ts';
 import { Rows } from '../lists/rows.ts';
 import type { NoteReader } from '../notes/note-reader.ts';
 import type { Tombstone } from '../notes/state/commands.ts';
 import { ERASED_WITH_ALL, isTombstone, tombstoneFor } from '../notes/tombstones.ts';
+import { QueueEnds } from '../state/queue-ends.ts';
 import type { Tracer } from '../trace.ts';
 import { checkMayFilter, isNarrowed, MAX_FOUND, MIN_WALK_MS, type RemovalRequest } from './bulk-removal.ts';
 import type { EarlierCopies } from './earlier-copies.ts';
@@ -77,7 +79,7 @@ interface Stretch {
 
 /** The job has ended for good, and is no dead letter. One whose end is forgotten has most likely finished. */
 export const isErasable = (found: State): boolean =>
-  found.state === 'finished' || found.state === 'expired' || found.reason === SKIPPED.reason || isForgotten(found);
+  found.state === 'finished' || found.state === 'expired' || found.doubt === 'skipped' || isForgotten(found);
 
 export class FinishedRemoval {
   readonly #parts: Parts;
@@ -176,14 +178,14 @@ export class FinishedRemoval {
     const found = states.inQueue(group, job.queue, job.offset);
     if (isDeleted(job)) return !isNarrowed(request) && found.state !== 'removed';
     if (!isErasable(found) || (isNarrowed(request) && !(await rows.passesFilters(job)))) return false;
-    if (found !== SKIPPED) return true;
+    if (found.doubt !== 'skipped') return true;
 
     // A job that has died also counts as skipped here. Only its other places tell whether it is a dead letter, or has
     // run again.
     const id = await rows.idOf(job);
     if (id === null) return false;
     const whole = await tracer.follow(topic, parseMessageId(id), [group], (trace) => states.of(group, trace));
-    return whole.state === 'expired' || whole.reason === SKIPPED.reason;
+    return whole.state === 'expired' || whole.doubt === 'skipped';
   }
 
   async #addResult(erasure: Erasure, id: string): Promise<void> {
@@ -236,7 +238,7 @@ function* passedJobs(
   for (const queue of topic.queues.slice(firstQueueId)) {
     const { gaps, queueId } = queue;
     const [from, to] = queueId === firstQueueId ? [firstOffset, firstEnd] : [0, Number.POSITIVE_INFINITY];
-    const end = Math.min(to, reachedIn(context.state, group, queue));
+    const end = Math.min(to, new QueueEnds(context.state, group, queue).reached);
 
     for (let offset = gaps.skip(Math.max(from, queue.minOffset)); offset < end; offset = gaps.skip(offset + 1))
       yield { jobs: [{ place: [], queue, offset }], next: [queueId, offset + 1, end] };

@@ -18,13 +18,14 @@
  * If a further walk meets none, no job with K has run since the walk before it, and none is left to add more. The
  * client then removes the dead letters. The places of a walk are in its requests, so a new leader continues it.
  */
+
 import { isUnfinished } from '../../../protocol/operations/jobs.ts';
 import type { RequestBody, ResponseBody } from '../../../protocol/operations.ts';
 import type { Session } from '../../requests/session.ts';
-import { reachedIn } from '../job-state.ts';
 import type { Candidate, Scope } from '../lists/candidates.ts';
 import { Rows } from '../lists/rows.ts';
 import { CANDIDATES } from '../lists/sources.ts';
+import { QueueEnds } from '../state/queue-ends.ts';
 import { checkMayFilter, isNarrowed, MAX_FOUND, MIN_WALK_MS, type RemovalParts } from './bulk-removal.ts';
 import type { EarlierCopies } from './earlier-copies.ts';
 import { Removals } from './removals.ts';
@@ -124,9 +125,8 @@ async function* jobsBetween(
 ): AsyncGenerator<Candidate> {
   for (const queue of topic.queues) {
     const { queueId } = queue;
-    const reached = reachedIn(state, group, queue);
-    const oldest = Math.min(reached, state.pop.queue(group, topic.id, queueId)?.doneOffset() ?? reached);
-    const first = Math.max(from[queueId] ?? 0, queue.minOffset, includesEnded ? 0 : oldest);
+    const oldest = includesEnded ? queue.minOffset : new QueueEnds(state, group, queue).firstLeft;
+    const first = Math.max(from[queueId] ?? 0, oldest);
     const end = Math.min(to[queueId] ?? 0, queue.nextOffset);
 
     for (let offset = queue.gaps.skip(first); offset < end; offset = queue.gaps.skip(offset + 1))

@@ -1,7 +1,7 @@
 import { DLQ_TOPIC_PREFIX, isDlqTopic, WHEEL_TOPIC } from '../../../protocol/names.ts';
 import { type QueueState, queueKey } from '../../admin/topics/state/topics.ts';
 import type { BrokerStateMachine } from '../../state/state-machine.ts';
-import { type PopQueueAddress, placeOf } from '../pop/state/pop-queue.ts';
+import { QueueEnds, removersIn } from '../state/queue-ends.ts';
 import { DELETED_GROUPS } from '../state/removed-jobs.ts';
 
 /**
@@ -43,29 +43,19 @@ function removedLetters({ retries }: BrokerStateMachine, { topic, gaps }: QueueS
  * A removal is for one group. While another one has not removed the message, it is still a message of the topic. In a
  * queue that no group reads, the removals of deleted groups count.
  */
-function removedJobs({ groups, pop }: BrokerStateMachine, queue: QueueState, from: number): HiddenMessages | undefined {
-  const { removed, skipped } = pop;
-  const { topic, queueId } = queue;
-  const tables = [removed, skipped.maybeRemoved];
-  const removers = new Set(tables.flatMap((table) => table.groupsIn(topic.id, queueId)));
+function removedJobs(state: BrokerStateMachine, queue: QueueState, from: number): HiddenMessages | undefined {
+  const removers = removersIn(state, queue);
   if (removers.size > 1) removers.delete(DELETED_GROUPS);
 
   // A read with a filter takes no shortcut, so one old removal must not slow all later reads.
-  const places = Array.from(removers, (group) => placeOf(group, queue));
-  const hasRemovals = (place: PopQueueAddress): boolean =>
-    tables.some((table) => Number.isFinite(table.of(place)?.firstFrom(from)));
-  if (places.length === 0 || !places.every(hasRemovals)) return undefined;
+  const ofRemovers = Array.from(removers, (group) => new QueueEnds(state, group, queue));
+  if (ofRemovers.length === 0 || !ofRemovers.every((ends) => ends.mayHaveRemovedFrom(from))) return undefined;
 
-  const key = queueKey(topic.id, queueId);
-  if (groups.consumersOf(topic).some(({ name, offsets }) => offsets.has(key) && !removers.has(name))) return undefined;
+  const key = queueKey(queue.topic.id, queue.queueId);
+  const consumers = state.groups.consumersOf(queue.topic);
+  if (consumers.some(({ name, offsets }) => offsets.has(key) && !removers.has(name))) return undefined;
 
-  const tests = places.map((place) => {
-    const certain = removed.of(place);
-    const possible = skipped.maybeRemoved.of(place);
-    const hasEnded = (offset: number): boolean => place.group === DELETED_GROUPS || pop.hasEnded(place, offset);
-    return (offset: number) => certain?.has(offset) || (possible?.has(offset) && hasEnded(offset));
-  });
-  return byOffset((offset) => tests.every((isRemoved) => isRemoved(offset)));
+  return byOffset((offset) => ofRemovers.every((ends) => ends.mayBeRemoved(offset)));
 }
 
 const byOffset = (has: (offset: number) => boolean): HiddenMessages => ({ hasUnit: () => false, has });

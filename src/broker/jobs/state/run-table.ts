@@ -16,15 +16,14 @@ export type OffsetOf = (place: PopQueueAddress) => number;
 /** The table has dropped the offsets of a place below `end`. */
 export type Forgotten = readonly [place: PopQueueAddress, end: number];
 
-const keyOf = ({ group, topicId, queueId }: PopQueueAddress): string => `${topicId} ${queueId} ${group}`;
-
 /** A set of offsets for each pair of group and queue. Its owner bounds its size. */
 export class RunTable implements LargeStateTable {
   readonly name: string;
   readonly level: number;
-  readonly #rows = new Map<string, Row>();
-  /** The groups that have a row, by queueKey(). */
-  readonly #groups = new Map<number, Set<string>>();
+  /** The order is part of the state: snapshots have it, and it decides which of two equal rows shrinks. */
+  readonly #rows = new Set<Row>();
+  /** By queueKey(), then by group. */
+  readonly #byQueue = new Map<number, Map<string, Row>>();
   #size = 0;
   #runCount = 0;
 
@@ -43,7 +42,7 @@ export class RunTable implements LargeStateTable {
   }
 
   of(place: PopQueueAddress): ReadonlyRuns | undefined {
-    return this.#rows.size === 0 ? undefined : this.#rows.get(keyOf(place))?.offsets;
+    return this.#rows.size === 0 ? undefined : this.#row(place)?.offsets;
   }
 
   has(place: PopQueueAddress, offset: number): boolean {
@@ -52,23 +51,23 @@ export class RunTable implements LargeStateTable {
 
   /** The groups that have offsets in a queue. */
   groupsIn(topicId: number, queueId: number): string[] {
-    return [...(this.#groups.get(queueKey(topicId, queueId)) ?? [])];
+    return [...(this.#byQueue.get(queueKey(topicId, queueId))?.keys() ?? [])];
   }
 
   /** Number of the offsets, or of the runs, in one topic. */
   countIn(topicId: number, unit: 'size' | 'runCount'): number {
     let count = 0;
-    for (const row of this.#rows.values()) if (row.topicId === topicId) count += row.offsets[unit];
+    for (const row of this.#rows) if (row.topicId === topicId) count += row.offsets[unit];
     return count;
   }
 
   /** Adds the offsets [from, to). Some of them may be in the table already. */
   addRun(place: PopQueueAddress, from: number, to: number): void {
-    this.#change(this.#rows.get(keyOf(place)) ?? this.#newRow(place), (offsets) => offsets.add(from, to));
+    this.#change(this.#row(place) ?? this.#newRow(place), (offsets) => offsets.add(from, to));
   }
 
   deleteFrom(place: PopQueueAddress, offset: number): void {
-    const row = this.#rows.get(keyOf(place));
+    const row = this.#row(place);
     if (row === undefined || row.offsets.firstFrom(offset) === Number.POSITIVE_INFINITY) return;
 
     this.#drop(row);
@@ -78,7 +77,7 @@ export class RunTable implements LargeStateTable {
   }
 
   deleteBelow(offsetOf: OffsetOf): void {
-    for (const row of this.#rows.values()) {
+    for (const row of this.#rows) {
       const offset = offsetOf(row);
       if (row.offsets.first < offset) this.#change(row, (offsets) => offsets.deleteBelow(offset));
     }
@@ -90,7 +89,7 @@ export class RunTable implements LargeStateTable {
    * @param endOf the offset from which a row must stay
    */
   shrinkTo(runCount: number, endOf: OffsetOf): Forgotten[] {
-    const rows = [...this.#rows.values()].filter((row) => row.offsets.first < endOf(row));
+    const rows = [...this.#rows].filter((row) => row.offsets.first < endOf(row));
     const forgotten: Forgotten[] = [];
     for (const row of rows.sort((a, b) => b.offsets.runCount - a.offsets.runCount)) {
       if (this.#runCount <= runCount) break;
@@ -104,16 +103,15 @@ export class RunTable implements LargeStateTable {
 
   /** @param id of the only topic to drop; default: all */
   dropGroup(name: string, id?: number): void {
-    for (const row of this.#rows.values())
-      if (row.group === name && row.topicId === (id ?? row.topicId)) this.#drop(row);
+    for (const row of this.#rows) if (row.group === name && row.topicId === (id ?? row.topicId)) this.#drop(row);
   }
 
   /** Gives the rows of a group to another one. @param id of the only topic; default: all */
   handOver(name: string, heir: string, id?: number): void {
-    const rows = [...this.#rows.values()].filter((row) => row.group === name && row.topicId === (id ?? row.topicId));
+    const rows = [...this.#rows].filter((row) => row.group === name && row.topicId === (id ?? row.topicId));
     for (const row of rows) {
       const place = { ...row, group: heir };
-      const both = [row, this.#rows.get(keyOf(place)) ?? this.#newRow(place)];
+      const both = [row, this.#row(place) ?? this.#newRow(place)];
       const [smaller, larger] = both.sort((a, b) => a.offsets.runCount - b.offsets.runCount) as [Row, Row];
 
       for (const each of both) this.#drop(each);
@@ -123,7 +121,11 @@ export class RunTable implements LargeStateTable {
   }
 
   topicDropped({ id }: TopicState): void {
-    for (const row of this.#rows.values()) if (row.topicId === id) this.#drop(row);
+    for (const row of this.#rows) if (row.topicId === id) this.#drop(row);
+  }
+
+  #row({ group, topicId, queueId }: PopQueueAddress): Row | undefined {
+    return this.#byQueue.get(queueKey(topicId, queueId))?.get(group);
   }
 
   #newRow({ group, topicId, queueId }: PopQueueAddress): Row {
@@ -143,20 +145,18 @@ export class RunTable implements LargeStateTable {
 
   #put(row: Row): void {
     this.#count(row, 1);
-    this.#rows.set(keyOf(row), row);
-
-    const key = queueKey(row.topicId, row.queueId);
-    this.#groups.set(key, (this.#groups.get(key) ?? new Set<string>()).add(row.group));
+    this.#rows.add(row);
+    this.#byQueue.getOrInsertComputed(queueKey(row.topicId, row.queueId), () => new Map()).set(row.group, row);
   }
 
   #drop(row: Row): void {
     this.#count(row, -1);
-    this.#rows.delete(keyOf(row));
+    this.#rows.delete(row);
 
     const key = queueKey(row.topicId, row.queueId);
-    const groups = this.#groups.get(key);
+    const groups = this.#byQueue.get(key);
     groups?.delete(row.group);
-    if (groups?.size === 0) this.#groups.delete(key);
+    if (groups?.size === 0) this.#byQueue.delete(key);
   }
 
   #count({ offsets }: Row, sign: 1 | -1): void {
@@ -166,14 +166,14 @@ export class RunTable implements LargeStateTable {
 
   clear(): void {
     this.#rows.clear();
-    this.#groups.clear();
+    this.#byQueue.clear();
     this.#size = 0;
     this.#runCount = 0;
   }
 
   *capture(budget: Budget): Task<CapturedTable> {
     const rows: CapturedTable[] = [];
-    for (const { group, topicId, queueId, offsets } of this.#rows.values()) {
+    for (const { group, topicId, queueId, offsets } of this.#rows) {
       const address = [group, topicId, queueId].map((value) => CapturedTable.of(value));
       rows.push(CapturedTable.ofList([...address, this.captureOffsets(offsets)]));
       if (budget.shouldYield()) yield;

@@ -8,9 +8,9 @@ import type { QueueState, TopicState } from '../../admin/topics/state/topics.ts'
 import { queueIdOf, queueKey, recordOf, topicIdOf } from '../../admin/topics/state/topics.ts';
 import type { ConsumerRegistry } from '../../jobs/pop/consumers/consumer-registry.ts';
 import { PopSummary, type Sources } from '../../jobs/pop/describe-pops.ts';
-import { type PopQueue, placeOf } from '../../jobs/pop/state/pop-queue.ts';
+import type { PopQueue } from '../../jobs/pop/state/pop-queue.ts';
+import { QueueEnds } from '../../jobs/state/queue-ends.ts';
 import type { BrokerStateMachine } from '../../state/state-machine.ts';
-import { countLeft } from '../../storage/retention/gaps/state/count-left.ts';
 import { type GroupState, isSelfAssigned } from './state/groups.ts';
 import { subscribersOf } from './subscribers.ts';
 
@@ -34,29 +34,15 @@ export function rangeOf({ queueId, minOffset, nextOffset, gaps }: QueueState): S
 /**
  * Messages not consumed yet: from the committed offset, or from the first retained one where nothing was committed. Pop
  * consumers finish messages in any order and skip removed jobs, so those are subtracted.
- * @param first messages before this offset do not count
  */
-export function lagOf(
-  { name, offsets, members }: GroupState,
-  queue: QueueState,
-  { pop }: BrokerStateMachine,
-  first = queue.minOffset,
-): number {
-  const key = queueKey(queue.topic.id, queue.queueId);
-  const popped = pop.queuesOf(name)?.get(key);
-  const isPopping = popped?.isPopping() === true;
-  const from = Math.max(first, isPopping ? popped.doneOffset() : (offsets.get(key) ?? 0));
-  // Removed jobs before the cursor are acknowledged already. Members get removed jobs like any other.
-  const removed = members.size === 0 ? pop.removed.of(placeOf(name, queue)) : undefined;
-  const reached = isPopping ? Math.max(from, popped.cursor) : from;
-  const begun = reached - from - (isPopping ? popped.doneAhead(first) : 0);
-  return begun + countLeft(reached, queue.nextOffset, { gaps: queue.gaps, removed });
+export function lagOf({ name }: GroupState, queue: QueueState, state: BrokerStateMachine): number {
+  return new QueueEnds(state, name, queue).lagFrom(queue.minOffset);
 }
 
 /** Number of messages from an offset on that are no part of the lag. */
 export function doneFrom(group: GroupState, queue: QueueState, state: BrokerStateMachine, offset: number): number {
   const first = Math.min(Math.max(queue.minOffset, offset), queue.nextOffset);
-  return queue.nextOffset - first - lagOf(group, queue, state, first);
+  return queue.nextOffset - first - new QueueEnds(state, group.name, queue).lagFrom(first);
 }
 
 /** Work of lagOf(), in rows. */

@@ -1,8 +1,8 @@
 import type { ErrorCode } from '../../../protocol/errors.ts';
 import { retryTopicOf } from '../../../protocol/names.ts';
 import type { PopRequest } from '../../../protocol/operations/pops.ts';
-import { type QueueState, queueKey } from '../../admin/topics/state/topics.ts';
-import { reachedIn } from '../../jobs/job-state.ts';
+import type { QueueState } from '../../admin/topics/state/topics.ts';
+import { QueueEnds } from '../../jobs/state/queue-ends.ts';
 import type { BrokerStateMachine } from '../../state/state-machine.ts';
 import type { RetryCounts } from './retry-counts.ts';
 
@@ -24,9 +24,9 @@ export function dueRetriesOf(state: BrokerStateMachine, group: string): DueRetri
   const queue = state.topics.named(retryTopicOf(group))?.queues[0];
   if (queue === undefined) return null;
 
-  const from = Math.min(queue.nextOffset, reachedIn(state, group, queue));
-  const sentBack = state.retries.countSentBack(group, queueKey(queue.topic.id, queue.queueId), from, queue.nextOffset);
-  return { queue, from, messages: queue.nextOffset - from - sentBack };
+  const ends = new QueueEnds(state, group, queue);
+  const from = Math.min(queue.nextOffset, ends.reached);
+  return { queue, from, messages: ends.countLeft(from, queue.nextOffset) };
 }
 
 /**

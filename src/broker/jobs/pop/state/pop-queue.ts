@@ -249,13 +249,13 @@ export class PopQueue {
     return found !== undefined && has(found) ? found : undefined;
   }
 
-  /** Number of messages from `minOffset` on that are done, although a message before them is not. */
-  doneAhead(minOffset: number): number {
-    let done = Math.max(0, this.cursor - Math.max(minOffset, this.doneOffset()));
-    for (const checkpoint of this.#checkpoints.values()) done -= checkpoint.leftFrom(minOffset);
+  /** Number of messages from an offset on that wait, or that a checkpoint has not acknowledged. */
+  leftFrom(offset: number): number {
+    if (offset >= this.cursor) return 0;
 
-    const waiting = this.waiting.size - this.waiting.countBelow(minOffset);
-    return done - waiting;
+    let left = this.waiting.size - this.waiting.countBelow(offset);
+    for (const checkpoint of this.#checkpoints.values()) left += checkpoint.leftFrom(offset);
+    return left;
   }
 
   /**

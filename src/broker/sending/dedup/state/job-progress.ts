@@ -1,6 +1,5 @@
-import { queueKey, type Topics } from '../../../admin/topics/state/topics.ts';
-import type { PopTable } from '../../../jobs/pop/state/pop-table.ts';
-import type { Groups } from '../../../streams/groups/state/groups.ts';
+import type { Topics } from '../../../admin/topics/state/topics.ts';
+import { type EndTables, QueueEnds } from '../../../jobs/state/queue-ends.ts';
 import type { JobKeyRow } from './job-key-rows.ts';
 
 /**
@@ -10,39 +9,32 @@ import type { JobKeyRow } from './job-key-rows.ts';
  */
 export type Progress = 'pending' | 'started' | 'ended';
 
-export interface ProgressSources {
+export interface ProgressSources extends EndTables {
   readonly topics: Topics;
-  readonly groups: Groups;
-  readonly pop: PopTable;
 }
 
 /**
  * Compares the place of a job with the cursor and the checkpoints of its group. It reads replicated state only, so
  * apply may call it.
  */
-export function progressOf(
-  { topics, groups, pop }: ProgressSources,
-  group: string,
-  job: JobKeyRow,
-  logTimeMs: number,
-): Progress {
+export function progressOf(tables: ProgressSources, group: string, job: JobKeyRow, logTimeMs: number): Progress {
   const { topicId, queueId, place: offset } = job;
-  const queue = topics.queue(topicId, queueId);
+  const queue = tables.topics.queue(topicId, queueId);
   if (queue === undefined || job.untilMs <= logTimeMs) return 'ended';
   const unlessExpired = job.expiresAtMs <= logTimeMs ? 'ended' : 'pending';
   if (job.messageIndex !== null) return unlessExpired;
-  const popped = pop.queue(group, topicId, queueId);
-  const reached =
-    popped?.isPopping() === true ? popped.cursor : (groups.named(group)?.offsets.get(queueKey(topicId, queueId)) ?? 0);
-  const checkpoint = offset < reached ? popped?.checkpointWith(offset) : undefined;
-  if (checkpoint?.isHeld === true) return 'started';
+
+  const ends = new QueueEnds(tables, group, queue);
+  if (ends.popped?.checkpointWith(offset)?.isHeld === true) return 'started';
   if (offset < queue.minOffset || queue.gaps.has(offset)) return 'ended';
-  if (offset >= reached) return isRemoved({ pop }, group, job) ? 'ended' : unlessExpired;
-  return checkpoint !== undefined || popped?.waiting.has(offset) === true ? unlessExpired : 'ended';
+
+  // A message that a stream has sent back goes on as a retry.
+  const end = ends.endOf(offset);
+  return end === null || end === 'sentBack' ? unlessExpired : 'ended';
 }
 
 /** Whether a job was removed after it had entered its queue. */
-export function isRemoved({ pop }: Pick<ProgressSources, 'pop'>, group: string, job: JobKeyRow): boolean {
-  const { topicId, queueId, messageIndex, place } = job;
-  return messageIndex === null && pop.removed.of({ group, topicId, queueId })?.has(place) === true;
+export function isRemoved(tables: ProgressSources, group: string, job: JobKeyRow): boolean {
+  const queue = job.messageIndex === null ? tables.topics.queue(job.topicId, job.queueId) : undefined;
+  return queue !== undefined && new QueueEnds(tables, group, queue).removed?.has(job.place) === true;
 }

@@ -167,11 +167,6 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     return this.#sentBack.get(group)?.get(key);
   }
 
-  /** How many of them lie in [from, to). For a queue that can have gaps, use countLeft(). */
-  countSentBack(group: string, key: number, from: number, to: number): number {
-    return this.#sentBack.get(group)?.get(key)?.countBetween(from, to) ?? 0;
-  }
-
   /**
    * Replay marks of the dead letters at offsets from `from` to before `to`, by offset. Covers at most MAX_LIST offsets,
    * so that they fit one response.

@@ -2,7 +2,7 @@
  * A backlog is the part of a queue that a consumer group has not finished. Retention must not delete it, unless its
  * policy is `drop` or an operator has set a limit.
  *
- *  - Nothing is stored for a backlog. This file derives it from offsets and popped messages.
+ *  - Nothing is stored for a backlog. This file derives it from the ends of jobs (`QueueEnds`).
  *  - Apply enforces the promise: it refuses a trim that would pass a kept backlog, and counts the messages that a trim
  *    drops (`../../state/log-trims.ts`, `drops.ts`). So the leader may plan from a state that has changed since.
  *  - The leader copies a backlog to the log's head before it trims, a large one in steps (`../copy-costs.ts`,
@@ -30,11 +30,9 @@ import {
   type Topics,
   topicIdOf,
 } from '../../../../admin/topics/state/topics.ts';
-import { type PopQueue, placeOf } from '../../../../jobs/pop/state/pop-queue.ts';
-import type { PopTable } from '../../../../jobs/pop/state/pop-table.ts';
-import type { GroupState, Groups } from '../../../../streams/groups/state/groups.ts';
-import type { Retries } from '../../../../streams/retries/state/retries.ts';
-import { countLeft } from '../../gaps/state/count-left.ts';
+import type { PopQueue } from '../../../../jobs/pop/state/pop-queue.ts';
+import { type EndTables, QueueEnds } from '../../../../jobs/state/queue-ends.ts';
+import type { GroupState } from '../../../../streams/groups/state/groups.ts';
 import type { Offsets, Segments } from '../../state/segments.ts';
 import type { BacklogPolicies } from './policies.ts';
 
@@ -68,11 +66,8 @@ export interface Moment {
   readonly upTo: number;
 }
 
-export interface BacklogSources {
+export interface BacklogSources extends EndTables {
   readonly topics: Topics;
-  readonly groups: Groups;
-  readonly pop: PopTable;
-  readonly retries: Retries;
   readonly segments: Segments;
   readonly backlogPolicies: BacklogPolicies;
   readonly featureLevel: number;
@@ -145,21 +140,11 @@ export class Backlogs {
    * Number of unfinished messages before an offset. One that was sent back or replayed is finished here: it continues
    * elsewhere.
    */
-  countBefore({ group, queue, from, popped, to }: Backlog, end: number): number {
+  countBefore({ group, queue, from, to }: Backlog, end: number): number {
     if (end <= from) return 0;
-    const { pop, retries } = this.#state;
+    const { retries } = this.#state;
     if (queue.topic.name === dlqTopicOf(group)) return retries.countDeadBetween(group, from, Math.min(end, to ?? end));
-
-    const passed = { gaps: queue.gaps, removed: pop.removed.of(placeOf(group, queue)) };
-    if (popped === null) {
-      const sentBack = retries.sentBackIn(group, queueKey(queue.topic.id, queue.queueId));
-      return countLeft(from, end, { ...passed, sentBack });
-    }
-
-    // Gaps and removed jobs before the cursor are acknowledged already.
-    const reached = Math.min(end, Math.max(from, popped.cursor));
-    const done = popped.doneAhead(from) - popped.doneAhead(end);
-    return reached - from - done + countLeft(reached, end, passed);
+    return new QueueEnds(this.#state, group, queue).countLeft(from, end);
   }
 
   of(group: GroupState): Backlog[] {
@@ -217,16 +202,8 @@ export class Backlogs {
     return group !== undefined && this.consumesKeptTopic(group);
   }
 
-  #backlog({ name, offsets }: GroupState, queue: QueueState, isKept: boolean): Backlog | null {
-    const pops = this.#state.pop.queue(name, queue.topic.id, queue.queueId);
-    const popped = pops?.isPopping() === true ? pops : null;
-
-    // A queue without an offset was added while the group was away, and is read from its first message.
-    const offset = popped?.doneOffset() ?? offsets.get(queueKey(queue.topic.id, queue.queueId)) ?? 0;
-    const done = Math.max(queue.minOffset, offset);
-
-    const removed = this.#state.pop.removed.of(placeOf(name, queue));
-    const from = queue.gaps.skip(removed?.firstMissing(done) ?? done);
+  #backlog({ name }: GroupState, queue: QueueState, isKept: boolean): Backlog | null {
+    const { firstLeft: from, popped } = new QueueEnds(this.#state, name, queue);
     return from < queue.nextOffset ? { group: name, queue, from, isKept, popped } : null;
   }
 

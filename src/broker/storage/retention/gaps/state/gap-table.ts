@@ -27,6 +27,7 @@ import {
   type Topics,
   topicIdOf,
 } from '../../../../admin/topics/state/topics.ts';
+import type { EndTables } from '../../../../jobs/state/queue-ends.ts';
 import { StateLimits } from '../../../../limits.ts';
 import type { CommandsIn } from '../../../../state/command.ts';
 import { CapturedTable } from '../../../../state/packed-writer.ts';
@@ -41,7 +42,7 @@ import type { Backlog, Backlogs, Moment } from '../../backlog/state/backlogs.ts'
 import type { Drops } from '../../backlog/state/drops.ts';
 import type { GAP_COMMANDS } from '../../state/commands.ts';
 import { Gaps } from './gaps.ts';
-import { type Bounds, type Removals, removedRuns, withRuns } from './removed-runs.ts';
+import { type Bounds, removedRuns, withRuns } from './removed-runs.ts';
 import { thinned } from './thinned.ts';
 
 type Thin = CommandsIn<typeof GAP_COMMANDS>;
@@ -52,7 +53,7 @@ type Thin = CommandsIn<typeof GAP_COMMANDS>;
  */
 const ANY_MOMENT: Moment = { logTimeMs: 0, upTo: 0 };
 
-export interface GapSources extends Removals {
+export interface GapSources extends EndTables {
   readonly topics: Topics;
   readonly backlogs: Backlogs;
   readonly drops: Drops;

@@ -8,24 +8,17 @@ import type { Budget, Task } from '../../../../../base/task.ts';
 import { DLQ_TOPIC_PREFIX, isDlqTopic } from '../../../../../protocol/names.ts';
 import type { QueueState } from '../../../../admin/topics/state/topics.ts';
 import type { ReadonlyRuns } from '../../../../jobs/pop/state/offset-runs.ts';
-import { placeOf } from '../../../../jobs/pop/state/pop-queue.ts';
-import type { PopTable } from '../../../../jobs/pop/state/pop-table.ts';
-import type { Retries } from '../../../../streams/retries/state/retries.ts';
+import { type EndTables, QueueEnds } from '../../../../jobs/state/queue-ends.ts';
 import type { Backlog } from '../../backlog/state/backlogs.ts';
 import { Gaps } from './gaps.ts';
 import { thinned } from './thinned.ts';
-
-export interface Removals {
-  readonly pop: PopTable;
-  readonly retries: Retries;
-}
 
 /** The first offset and the end of each run, ascending. Runs may touch, but do not overlap. */
 export type Bounds = ArrayLike<number>;
 
 /** The offsets before `to` that each backlog has removed or finished; none if nothing is removed there. */
 export function* removedRuns(
-  { pop, retries }: Removals,
+  tables: EndTables,
   queue: QueueState,
   backlogs: readonly Backlog[],
   to: number,
@@ -35,10 +28,10 @@ export function* removedRuns(
   const end = Math.min(to, nextOffset);
   const owner = isDlqTopic(topic.name) ? topic.name.slice(DLQ_TOPIC_PREFIX.length) : null;
   const readers = backlogs.filter(({ group }) => group !== owner);
-  const removedBy = ({ group }: Backlog): ReadonlyRuns | undefined => pop.removed.of(placeOf(group, queue));
+  const removedBy = ({ group }: Backlog): ReadonlyRuns | undefined => new QueueEnds(tables, group, queue).removed;
 
   let runs: Bounds = [minOffset, end];
-  if (owner !== null) runs = yield* common(runs, yield* retries.unneededLetters(owner, budget), budget);
+  if (owner !== null) runs = yield* common(runs, yield* tables.retries.unneededLetters(owner, budget), budget);
   else if (!readers.some((backlog) => (removedBy(backlog)?.firstFrom(minOffset) ?? end) < end)) return [];
 
   for (const backlog of readers) {
