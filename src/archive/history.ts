@@ -10,6 +10,7 @@ import {
 } from '../log/metadata/snapshot-format.ts';
 import { baseOf } from '../log/segments/segment.ts';
 import { int, list, map, optional, type Schema, text, u32, u53, type Value } from '../protocol/schema.ts';
+import { REPLACE_OR_GO_BACK } from './encrypted-store.ts';
 import {
   beforeChunksAt,
   type Chunk,
@@ -31,7 +32,6 @@ import {
   statusName,
 } from './names.ts';
 import { readAhead } from './read-ahead.ts';
-import { REPLACE_OR_GO_BACK } from './sealed-store.ts';
 
 const FORMAT = 1;
 /** Listings or deletions that are under way at the same time. */
@@ -98,7 +98,7 @@ export class History {
   readonly #scheduler: Io['scheduler'] | undefined;
 
   /**
-   * @param store must be a SealedStore for chunks and snapshots
+   * @param store must be an EncryptedStore for chunks and snapshots
    * @param scheduler of a broker: a segment of a quiet group has too many names for one turn
    */
   constructor(store: ObjectStore, place: HistoryPlace, info: HistoryInfo, scheduler?: Io['scheduler']) {

@@ -3,10 +3,10 @@ import { StoreError, UnreadableObject } from '../io/object-store.ts';
 import { verifyGroup } from '../log/group-codec.ts';
 import { BLOCK_BYTES } from '../log/layout.ts';
 import type { CheckedGroup, LogBoundary } from '../log/types.ts';
+import { REPLACE_OR_GO_BACK } from './encrypted-store.ts';
 import type { ArchivedSegment, History } from './history.ts';
 import type { Chunk } from './names.ts';
 import { readAhead, shareOfChunk } from './read-ahead.ts';
-import { REPLACE_OR_GO_BACK } from './sealed-store.ts';
 
 /** The place before the very first entry of a log. */
 export const LOG_BEGIN: LogBoundary = { index: 0, term: 0, position: BLOCK_BYTES, previousChecksum: 0 };

@@ -90,7 +90,7 @@ export class DatagramCodec {
   readonly #clusterHash: number;
   readonly #hasSecret: boolean;
   readonly #writer = new ByteWriter(MAX_DATAGRAM_BYTES);
-  readonly #sealed = Buffer.alloc(MAX_DATAGRAM_BYTES);
+  readonly #encrypted = Buffer.alloc(MAX_DATAGRAM_BYTES);
   #sequence: number;
 
   constructor({ clusterId, secret, secretAlso, random }: CodecOptions, firstSequence = 0) {
@@ -140,15 +140,15 @@ export class DatagramCodec {
   }
 
   /** @returns a view that is valid until the next begin() */
-  seal(to: ByteWriter): Uint8Array {
-    assert(to.buffer[0] === MAGIC, 'a datagram was sealed twice, with the same nonce');
+  encrypt(to: ByteWriter): Uint8Array {
+    assert(to.buffer[0] === MAGIC, 'a datagram was encrypted twice, with the same nonce');
     const sequence = to.buffer.readUInt32LE(6);
     const plain = to.buffer.subarray(ENCRYPTED_FROM, to.at);
-    this.#sealed.set(to.buffer.subarray(0, ENCRYPTED_FROM));
-    this.#cipher.seal(sequence, plain, this.#sealed, ENCRYPTED_FROM);
+    this.#encrypted.set(to.buffer.subarray(0, ENCRYPTED_FROM));
+    this.#cipher.encrypt(sequence, plain, this.#encrypted, ENCRYPTED_FROM);
 
     to.buffer[0] = 0;
-    return this.#sealed.subarray(0, to.at + TAG_BYTES);
+    return this.#encrypted.subarray(0, to.at + TAG_BYTES);
   }
 
   /** Authenticates the datagram before any field is used, except for those that show a foreign one. */
@@ -170,8 +170,8 @@ export class DatagramCodec {
 
     const sequence = head.u32();
     const salt = head.bytes(SALT_BYTES);
-    const sealed = head.bytes(head.left);
-    const opened = this.#cipher.open(salt, sequence, sealed);
+    const encrypted = head.bytes(head.left);
+    const opened = this.#cipher.open(salt, sequence, encrypted);
     if (opened === null) return 'mac';
 
     const body = new ByteReader(opened.bytes);

@@ -36,7 +36,7 @@ export interface ServerOptions {
   readonly newestFeatureLevel?: number;
   /** For the dashboard. Closed with the server. */
   readonly history?: HistorySource;
-  /** Seals its objects, and is closed with the server. Default: the log is not archived. */
+  /** Encrypts its objects, and is closed with the server. Default: the log is not archived. */
   readonly archiveStore?: ObjectStore | undefined;
   /** Those of that store. A site proves its promotion with them. */
   readonly archiveKeys?: ArchiveKeys | undefined;

@@ -28,7 +28,7 @@ export class Register {
   #known = { version: 0, writtenMs: 0, value: NO_HANDOVERS };
   #listedMs = Number.NEGATIVE_INFINITY;
 
-  /** @param store must be a SealedStore, so that only holders of the archive's key can promote a site */
+  /** @param store must be an EncryptedStore, so that only holders of the archive's key can promote a site */
   constructor(store: ObjectStore, clock: Clock, names: SiteNames) {
     this.#store = store;
     this.#clock = clock;

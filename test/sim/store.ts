@@ -1,5 +1,5 @@
+import { EncryptedStore } from '../../src/archive/encrypted-store.ts';
 import { parseKeys } from '../../src/archive/keys.ts';
-import { SealedStore } from '../../src/archive/sealed-store.ts';
 import type { Io } from '../../src/io/io.ts';
 import { type ObjectStore, StoreError } from '../../src/io/object-store.ts';
 import { MemoryStore } from '../tools/support/memory-store.ts';
@@ -77,18 +77,18 @@ export class SimStore {
       delete: (name) => call(name, () => remove(name)),
       close: () => undefined,
     };
-    return new SealedStore(raw, KEYS, random);
+    return new EncryptedStore(raw, KEYS, random);
   }
 
   /** The objects of this instant, without delays and faults, for checkers. */
   frozen(): ObjectStore {
     const copy = new MemoryStore(FROZEN_URL);
     for (const [name, bytes] of this.contents.objects) copy.objects.set(name, bytes);
-    return new SealedStore(copy, KEYS, NO_RANDOM);
+    return new EncryptedStore(copy, KEYS, NO_RANDOM);
   }
 
   /** Like frozen(), but it shows later changes. */
   direct(): ObjectStore {
-    return new SealedStore(this.contents, KEYS, NO_RANDOM);
+    return new EncryptedStore(this.contents, KEYS, NO_RANDOM);
   }
 }

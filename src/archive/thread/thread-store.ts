@@ -26,7 +26,7 @@ export const movable = (value: unknown): ArrayBuffer[] =>
   value instanceof Uint8Array && value.length >= 1024 * 1024 ? [value.buffer as ArrayBuffer] : [];
 
 /**
- * A sealed store in a thread of its own, so that compression, encryption, TLS and blocking files never delay the
+ * An encrypted store in a thread of its own, so that compression, encryption, TLS and blocking files never delay the
  * broker. The first call starts the thread, so a replica that has not used the store has none.
  */
 export class ThreadStore implements ObjectStore {

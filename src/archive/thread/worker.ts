@@ -3,12 +3,12 @@ import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { openStore } from '../../io/node/open-store.ts';
 import { NodeRandom } from '../../io/node/random.ts';
 import { UnreadableObject } from '../../io/object-store.ts';
-import { SealedStore } from '../sealed-store.ts';
+import { EncryptedStore } from '../encrypted-store.ts';
 import { type Answer, type Call, movable, type ThreadData } from './thread-store.ts';
 
 const { address, keys } = workerData as ThreadData;
 // A rejection ends the thread, which fails its calls with the reason.
-const opened = openStore(address, process.env).then((inner) => new SealedStore(inner, keys, new NodeRandom()));
+const opened = openStore(address, process.env).then((inner) => new EncryptedStore(inner, keys, new NodeRandom()));
 const broker = parentPort as MessagePort;
 
 broker.on('message', async (call: Call & { readonly id: number }) => {

@@ -46,7 +46,7 @@ export async function openArchive(
   onRetry: (problem: string) => void = () => undefined,
 ): Promise<ObjectStore> {
   const { MAX_KEY_FILE_BYTES, NO_KEY, NO_KEYS, parseKeys } = await import('../../archive/keys.ts');
-  const { SealedStore } = await import('../../archive/sealed-store.ts');
+  const { EncryptedStore } = await import('../../archive/encrypted-store.ts');
   const { openStore } = await import('../../io/node/open-store.ts');
   const { NodeRandom } = await import('../../io/node/random.ts');
   const address: StoreAddress = {
@@ -66,7 +66,7 @@ export async function openArchive(
   const keyFile = flags.archiveKeyFile ?? env['LEDGERMQ_ARCHIVE_KEY_FILE'] ?? NO_KEY;
   const keys =
     keyFile === NO_KEY ? NO_KEYS : parseKeys(readKeyFile(keyFile, MAX_KEY_FILE_BYTES), `the key file ${keyFile}`);
-  return new SealedStore(
+  return new EncryptedStore(
     await openStore(address, env, { pausesMs: PATIENT_RETRY_MS, onPause: onRetry }),
     keys,
     new NodeRandom(),

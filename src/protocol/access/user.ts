@@ -1,8 +1,8 @@
 import { LedgerError } from '../errors.ts';
 import { bool, int, list, map, oneOf, optional, textUpTo, u53, type Value } from '../schema.ts';
+import { isEncryptedPassword } from './encrypted-password.ts';
 import { checkedPermissions, type Permission, permissions } from './permissions.ts';
 import { MAX_ITERATIONS, MIN_ITERATIONS } from './scram.ts';
-import { isSealed } from './sealed-password.ts';
 
 /** The super user that exists at a broker while its setting `adminPasswordFile` is set. */
 export const ADMIN = 'admin';
@@ -25,7 +25,7 @@ const SALT = /^[A-Za-z0-9+/]{22,86}={0,2}$/;
 const storedPassword = map({
   storedKey: textUpTo(64),
   serverKey: textUpTo(64),
-  /** The password itself, encrypted (sealed-password.ts), so that RocketMQ's clients can log in with it. */
+  /** The password itself, encrypted (encrypted-password.ts), so that RocketMQ's clients can log in with it. */
   sealed: optional(textUpTo(408)),
 });
 
@@ -67,7 +67,7 @@ export function checkedUser(given: UserRecord): UserRecord {
   if (version < 1) throw new LedgerError('BAD_REQUEST', 'the version of a user must be at least 1');
   const areKeys = passwords.every(
     ({ storedKey, serverKey, sealed }) =>
-      KEY.test(storedKey) && KEY.test(serverKey) && (sealed === undefined || isSealed(sealed)),
+      KEY.test(storedKey) && KEY.test(serverKey) && (sealed === undefined || isEncryptedPassword(sealed)),
   );
   if (passwords.length > 0 && (!areKeys || !SALT.test(salt) || iterations < MIN_ITERATIONS))
     throw new LedgerError('BAD_REQUEST', 'the password of the user is not in the form that brokers store');

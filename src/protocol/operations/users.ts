@@ -57,7 +57,7 @@ export const userList = operation(126, {
     /** The configuration of the broker has the super user `admin`. A stored user of this name does not count there. */
     admin: bool,
     /**
-     * Key for passwords with which RocketMQ's clients can log in (access/sealed-password.ts); empty: the broker has
+     * Key for passwords with which RocketMQ's clients can log in (access/encrypted-password.ts); empty: the broker has
      * none.
      */
     passwordKey: textUpTo(64),

@@ -22,7 +22,7 @@ import type { GroupLog } from '../../sim/final-log.ts';
 import { Prng } from '../../sim/prng.ts';
 import { RING, recordsOn } from '../../sim/ring-rot.ts';
 import { runSeed } from '../../sim/world.ts';
-import { sealed } from '../../tools/support/archive/archived-log.ts';
+import { encrypted } from '../../tools/support/archive/archived-log.ts';
 import { MemoryStore } from '../../tools/support/memory-store.ts';
 import { archiveOf } from '../../tools/support/reader/archive-of.ts';
 
@@ -168,7 +168,7 @@ test.each([
         await expectExport(source, log);
         // A broker group that got no message may have no snapshot yet, and then nothing to archive or to damage.
         if (source.committedPosition === 0) return;
-        await expectExport(await ArchiveSource.open(await archiveOf(source, sealed(new MemoryStore()))), log);
+        await expectExport(await ArchiveSource.open(await archiveOf(source, encrypted(new MemoryStore()))), log);
         seen.uncertain += await expectSalvage(disk, source, new Prng(seed));
         const replay = new LogReplay(source);
         for await (const { units } of replay.groups())

@@ -3,7 +3,7 @@ import { NEWEST_FEATURE_LEVEL } from '../../../src/broker/admin/settings/state/f
 import type { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
 import type { GroupPort } from '../../../src/client/admin/group-port.ts';
 import type { Reply } from '../../../src/client/client-core.ts';
-import { SigningKey } from '../../../src/protocol/access/sealed-password.ts';
+import { SigningKey } from '../../../src/protocol/access/encrypted-password.ts';
 import { ADMIN } from '../../../src/protocol/access/user.ts';
 import { type ErrorCode, LedgerError } from '../../../src/protocol/errors.ts';
 import { Op, type RequestOp, type Requests } from '../../../src/protocol/operations.ts';

@@ -10,7 +10,7 @@ import { planRestore } from '../../../src/archive/restore/plan.ts';
 import { restorePoints, surveyOf } from '../../../src/archive/restore-points.ts';
 import { verifyHistory } from '../../../src/archive/verify.ts';
 import type { LogBoundary } from '../../../src/log/types.ts';
-import { ArchivedLog, KEY, PLACE, SEGMENT_BYTES, sealed } from '../../tools/support/archive/archived-log.ts';
+import { ArchivedLog, encrypted, KEY, PLACE, SEGMENT_BYTES } from '../../tools/support/archive/archived-log.ts';
 import { MemoryStore } from '../../tools/support/memory-store.ts';
 
 /** The indexes that were read, followed by the error's message if there was one. */
@@ -105,22 +105,22 @@ describe('keys', () => {
 
   test('the first line encrypts, and every line decrypts', async () => {
     const store = new MemoryStore();
-    await sealed(store).put('old', Buffer.from('secret body'));
+    await encrypted(store).put('old', Buffer.from('secret body'));
     expect(Buffer.from(store.objects.get('old') as Uint8Array).includes('secret')).toBe(false);
-    const rotated = sealed(store, `\uFEFF# since March\r\n ${NEW_KEY} \r\n\r\n${KEY}\r\n`);
+    const rotated = encrypted(store, `\uFEFF# since March\r\n ${NEW_KEY} \r\n\r\n${KEY}\r\n`);
     await rotated.put('new', Buffer.from('later'));
     expect(String(await rotated.get('old'))).toBe('secret body');
-    expect(String(await sealed(store, NEW_KEY).get('new'))).toBe('later');
-    await expect(sealed(store).get('new')).rejects.toThrow(
+    expect(String(await encrypted(store, NEW_KEY).get('new'))).toBe('later');
+    await expect(encrypted(store).get('new')).rejects.toThrow(
       /s3:\/\/memory\/new is encrypted with another key.*give a key file/,
     );
   });
 
   test('an object without encryption is accepted only on request', async () => {
     const store = new MemoryStore();
-    await sealed(store, 'none').put('open', Buffer.from('text'));
-    await expect(sealed(store).get('open')).rejects.toThrow('add the line none');
-    expect(String(await sealed(store, `${KEY}\nnone`).get('open'))).toBe('text');
+    await encrypted(store, 'none').put('open', Buffer.from('text'));
+    await expect(encrypted(store).get('open')).rejects.toThrow('add the line none');
+    expect(String(await encrypted(store, `${KEY}\nnone`).get('open'))).toBe('text');
   });
 
   test('a short key is refused with its line, and is not shown', () => {
@@ -239,7 +239,7 @@ describe('verify', () => {
     const put = locked.put.bind(locked);
     locked.put = (name, bytes) => (locked.objects.has(name) ? Promise.reject(new Error('locked')) : put(name, bytes));
     const copyAt = async (timeMs: number): Promise<History> =>
-      copyHistory(log.history, (await planRestore(log.history, timeMs)).plan, sealed(locked), () => undefined);
+      copyHistory(log.history, (await planRestore(log.history, timeMs)).plan, encrypted(locked), () => undefined);
     await copyAt(4_000);
     const copy = await copyAt(20_000);
     expect(await verifyHistory(copy, () => undefined)).toMatchObject({

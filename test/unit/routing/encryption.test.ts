@@ -19,7 +19,7 @@ const codec = (options: Partial<CodecOptions> = {}, firstSequence = 0): Datagram
 function datagram(by: DatagramCodec, item = TOPIC): Uint8Array {
   const to = by.begin(DatagramType.gossip, SENDER);
   by.item(to, item);
-  return Uint8Array.from(by.seal(to));
+  return Uint8Array.from(by.encrypt(to));
 }
 const opened = (by: DatagramCodec, bytes: Uint8Array): Opened => {
   const result = by.open(bytes);
@@ -92,15 +92,15 @@ describe('an encrypted datagram', () => {
     // The number starts again with another salt.
     expect(new Set(nonces.map((nonce) => nonce.slice(8))).size).toBe(2);
     const to = sender.begin(DatagramType.gossip, SENDER);
-    sender.seal(to);
-    expect(() => sender.seal(to)).toThrow('sealed twice');
+    sender.encrypt(to);
+    expect(() => sender.encrypt(to)).toThrow('encrypted twice');
   });
 
   test('is filled up to the maximum size', () => {
     const sender = codec();
     const to = sender.begin(DatagramType.gossip, SENDER);
     sender.item(to, { kind: ItemKind.topic, bytes: new Uint8Array(sender.capacity(to)) });
-    expect(sender.seal(to).length).toBe(MAX_DATAGRAM_BYTES);
+    expect(sender.encrypt(to).length).toBe(MAX_DATAGRAM_BYTES);
   });
 });
 

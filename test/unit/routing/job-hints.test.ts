@@ -68,6 +68,6 @@ test.each([
   datagram.text(topic);
   datagram.text('g');
   datagram.bytes(new Uint8Array(idBytes));
-  receiver.routing.gossip.receive(codec.seal(datagram), leader.host, PORT);
+  receiver.routing.gossip.receive(codec.encrypt(datagram), leader.host, PORT);
   expect(heard).toHaveLength(count);
 });

@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
+import { EncryptedStore } from '../../../src/archive/encrypted-store.ts';
 import { parseKeys } from '../../../src/archive/keys.ts';
-import { SealedStore } from '../../../src/archive/sealed-store.ts';
 import type { Clock } from '../../../src/io/clock.ts';
 import { NodeRandom } from '../../../src/io/node/random.ts';
 import {
@@ -94,7 +94,7 @@ describe('the register in a store', () => {
     const clock = { monotonicMs: () => time.ms, wallMs: () => time.ms } as Clock;
     const store = new MemoryStore();
     const open = (secret = key) =>
-      new Register(new SealedStore(store, parseKeys(Buffer.from(secret), 'keys'), new NodeRandom()), clock, NAMES);
+      new Register(new EncryptedStore(store, parseKeys(Buffer.from(secret), 'keys'), new NodeRandom()), clock, NAMES);
     return { time, store, open };
   }
   const count = (now: Handovers): Handovers => ({ ...now, lastNumber: now.lastNumber + 1 });

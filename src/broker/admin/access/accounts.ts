@@ -1,8 +1,8 @@
 import { createHmac } from 'node:crypto';
 import { BoundedMap } from '../../../base/bounded-map.ts';
+import type { SigningKey } from '../../../protocol/access/encrypted-password.ts';
 import { isProven } from '../../../protocol/access/origin-proof.ts';
 import { DEFAULT_ITERATIONS, type ScramVerifier } from '../../../protocol/access/scram.ts';
-import type { SigningKey } from '../../../protocol/access/sealed-password.ts';
 import { ADMIN, type Credentials, type UserRecord } from '../../../protocol/access/user.ts';
 import { StateLimits } from '../../limits.ts';
 
@@ -31,7 +31,7 @@ export interface SigningPasswords {
 }
 
 interface OpenedPasswords {
-  sealed: string;
+  encrypted: string;
   passwords: readonly string[];
 }
 
@@ -124,13 +124,13 @@ export class Accounts {
     if (user === undefined) return none('there is no such user');
     if (!user.enabled) return none('the user is disabled');
     if (this.#signingKey === null) return none('this broker has no signingKeyFile');
-    const sealed = user.passwords.flatMap((password) => password.sealed ?? []);
-    if (sealed.length === 0)
+    const encrypted = user.passwords.flatMap((password) => password.sealed ?? []);
+    if (encrypted.length === 0)
       return none('the user has no password for RocketMQ clients: set one with the option --rocketmq-clients');
-    const opened = this.#opened.use(name, () => ({ sealed: '', passwords: [] }));
-    if (opened.sealed !== sealed.join(' ')) {
-      opened.sealed = sealed.join(' ');
-      opened.passwords = sealed.flatMap((text) => this.#signingKey?.open(name, text) ?? []);
+    const opened = this.#opened.use(name, () => ({ encrypted: '', passwords: [] }));
+    if (opened.encrypted !== encrypted.join(' ')) {
+      opened.encrypted = encrypted.join(' ');
+      opened.passwords = encrypted.flatMap((text) => this.#signingKey?.open(name, text) ?? []);
     }
     const { passwords } = opened;
     if (passwords.length === 0)

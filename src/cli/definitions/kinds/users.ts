@@ -66,7 +66,7 @@ async function newPassword(
   return user.passwords.some((stored) => stored.storedKey === storedKey) ? undefined : password;
 }
 
-/** The passwords of RocketMQ's clients are sealed with a key that all brokers share. */
+/** The passwords of RocketMQ's clients are encrypted with a key that all brokers share. */
 async function needSigningKey({ session }: Target): Promise<void> {
   const { answers } = needAll(await session.leaders(Op.userList, { name: ADMIN, after: '', keys: false }));
   const keys = new Set(answers.map(({ body }) => body.passwordKey));

@@ -1,7 +1,7 @@
+import { EncryptedStore } from '../../../../src/archive/encrypted-store.ts';
 import { History } from '../../../../src/archive/history.ts';
 import { parseKeys } from '../../../../src/archive/keys.ts';
 import type { Chunk } from '../../../../src/archive/names.ts';
-import { SealedStore } from '../../../../src/archive/sealed-store.ts';
 import { writeU32 } from '../../../../src/base/bytes.ts';
 import { crc32 } from '../../../../src/base/crc.ts';
 import { NodeRandom } from '../../../../src/io/node/random.ts';
@@ -14,8 +14,8 @@ export const PLACE = { clusterId: 'shop', brokerName: 'a', name: '20270101-00000
 const GROUPS_PER_SEGMENT = 4;
 export const SEGMENT_BYTES = (GROUPS_PER_SEGMENT + 1) * BLOCK_BYTES;
 
-export const sealed = (store: MemoryStore, keyFile = KEY): SealedStore =>
-  new SealedStore(store, parseKeys(Buffer.from(keyFile), 'keys'), new NodeRandom());
+export const encrypted = (store: MemoryStore, keyFile = KEY): EncryptedStore =>
+  new EncryptedStore(store, parseKeys(Buffer.from(keyFile), 'keys'), new NodeRandom());
 
 /**
  * A log of groups with one entry each, four in a segment, of which a test archives parts. In names, entry i has the
@@ -23,7 +23,7 @@ export const sealed = (store: MemoryStore, keyFile = KEY): SealedStore =>
  */
 export class ArchivedLog {
   readonly store = new MemoryStore();
-  readonly history = new History(sealed(this.store), PLACE, { segmentBytes: SEGMENT_BYTES, term: 1, epoch: 0 });
+  readonly history = new History(encrypted(this.store), PLACE, { segmentBytes: SEGMENT_BYTES, term: 1, epoch: 0 });
   readonly #groups: { readonly position: number; readonly bytes: Uint8Array; readonly checksum: number }[] = [];
 
   constructor(text = 'secret body') {

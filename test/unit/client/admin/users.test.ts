@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { UserAdmin } from '../../../../src/client/admin/users.ts';
+import { SigningKey } from '../../../../src/protocol/access/encrypted-password.ts';
 import { readClientFirst, ScramClient, ScramServer, scramKeys } from '../../../../src/protocol/access/scram.ts';
-import { SigningKey } from '../../../../src/protocol/access/sealed-password.ts';
 import type { UserRecord } from '../../../../src/protocol/access/user.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { BrokerGroups } from '../../../tools/support/broker-groups.ts';

@@ -18,13 +18,13 @@ import { LedgerError } from '../errors.ts';
  */
 const KEY_BYTES = 32;
 const TAG_BYTES = 16;
-/** Each sealed password has a key of its own, so the nonce never repeats under one key. */
+/** Each encrypted password has a key of its own, so the nonce never repeats under one key. */
 const NONCE = Buffer.alloc(12);
 /** What precedes the 32 bytes of a key in its standard encodings (RFC 8410). */
 const PRIVATE_PREFIX = Buffer.from('302e020100300506032b656e04220420', 'hex');
 const PUBLIC_PREFIX = Buffer.from('302a300506032b656e032100', 'hex');
 /** Base64 text of the sender's key, the tag and 1–256 characters. */
-const SEALED = /^[A-Za-z0-9+/]{64,408}={0,2}$/;
+const ENCRYPTED = /^[A-Za-z0-9+/]{64,408}={0,2}$/;
 
 const privateKey = (bytes: Uint8Array): KeyObject =>
   createPrivateKey({ key: Buffer.concat([PRIVATE_PREFIX, bytes]), format: 'der', type: 'pkcs8' });
@@ -39,12 +39,12 @@ function passwordKey(own: KeyObject, other: KeyObject, sender: Uint8Array, user:
   return Buffer.from(hkdfSync('sha256', shared, sender, `ledgermq password ${user}`, KEY_BYTES));
 }
 
-export function isSealed(text: string): boolean {
-  return SEALED.test(text);
+export function isEncryptedPassword(text: string): boolean {
+  return ENCRYPTED.test(text);
 }
 
 /** @param key base64 text of SigningKey.publicKey @throws LedgerError BAD_REQUEST */
-export function sealPassword(key: string, user: string, password: string, random: Random): string {
+export function encryptPassword(key: string, user: string, password: string, random: Random): string {
   const receiver = Buffer.from(key, 'base64');
   if (receiver.length !== KEY_BYTES)
     throw new LedgerError('BAD_REQUEST', 'the key for passwords of RocketMQ clients is malformed');
@@ -60,7 +60,7 @@ export function sealPassword(key: string, user: string, password: string, random
 /** A key that all brokers have, for the logins of RocketMQ's clients. */
 export class SigningKey {
   readonly #key: KeyObject;
-  /** Base64 text, for sealPassword(). */
+  /** Base64 text, for encryptPassword(). */
   readonly publicKey: string;
   /** For originProof(). */
   readonly originKey: string;
@@ -74,9 +74,9 @@ export class SigningKey {
     this.publicKey = bytesOf(this.#key).toString('base64');
   }
 
-  /** @returns null if the password was sealed with another key or for another user */
-  open(user: string, sealed: string): string | null {
-    const bytes = Buffer.from(sealed, 'base64');
+  /** @returns null if the password was encrypted with another key or for another user */
+  open(user: string, encrypted: string): string | null {
+    const bytes = Buffer.from(encrypted, 'base64');
     const sender = bytes.subarray(0, KEY_BYTES);
     const tag = bytes.subarray(KEY_BYTES, KEY_BYTES + TAG_BYTES);
     const text = bytes.subarray(KEY_BYTES + TAG_BYTES);

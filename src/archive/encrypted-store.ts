@@ -25,7 +25,7 @@ const isPlain = (name: string): boolean => name.endsWith('.json');
  * Compresses and encrypts the objects of another store (zstd, AES-256-GCM). An object's name is authenticated with it,
  * so one that was renamed or comes from another history is refused. A call blocks its thread for some ms for each MiB.
  */
-export class SealedStore implements ObjectStore {
+export class EncryptedStore implements ObjectStore {
   readonly url: string;
   readonly #inner: ObjectStore;
   readonly #keys: ArchiveKeys;
@@ -39,16 +39,16 @@ export class SealedStore implements ObjectStore {
   }
 
   put(name: string, bytes: Uint8Array): Promise<void> {
-    return this.#inner.put(name, isPlain(name) ? bytes : this.#seal(name, bytes));
+    return this.#inner.put(name, isPlain(name) ? bytes : this.#encrypt(name, bytes));
   }
 
   create(name: string, bytes: Uint8Array): Promise<boolean> {
-    return this.#inner.create(name, isPlain(name) ? bytes : this.#seal(name, bytes));
+    return this.#inner.create(name, isPlain(name) ? bytes : this.#encrypt(name, bytes));
   }
 
   async get(name: string): Promise<Uint8Array | null> {
     const bytes = await this.#inner.get(name);
-    return bytes === null || isPlain(name) ? bytes : this.#unseal(name, bytes);
+    return bytes === null || isPlain(name) ? bytes : this.#decrypt(name, bytes);
   }
 
   list(folder: string, after?: string): Promise<string[]> {
@@ -63,7 +63,7 @@ export class SealedStore implements ObjectStore {
     this.#inner.close();
   }
 
-  #seal(name: string, bytes: Uint8Array): Uint8Array {
+  #encrypt(name: string, bytes: Uint8Array): Uint8Array {
     const [key] = this.#keys;
     const header = Buffer.alloc(HEADER_BYTES);
     writeU32(header, At.magic, MAGIC);
@@ -82,7 +82,7 @@ export class SealedStore implements ObjectStore {
     return Buffer.concat([header, cipher.update(packed), cipher.final(), cipher.getAuthTag()]);
   }
 
-  #unseal(name: string, bytes: Uint8Array): Uint8Array {
+  #decrypt(name: string, bytes: Uint8Array): Uint8Array {
     const refused = (why: string): StoreError => new UnreadableObject(`${this.url}/${name} ${why}`);
     const damaged = (why: string): StoreError => refused(`${why}; ${REPLACE_OR_GO_BACK}`);
     if (bytes.length < HEADER_BYTES + TAG_BYTES || readU32(bytes, At.magic) !== MAGIC)
