@@ -17,7 +17,7 @@ export function* countSealed(
   for (const queue of topic.queues) {
     if (state.topics.queue(topic.id, queue.queueId) !== queue) break;
     const popped = state.pop.queue(group.name, topic.id, queue.queueId);
-    const index = seal.stragglers.has(group.name) ? KeyIndex.of(popped) : null;
+    const index = seal.unfinishedKeys.has(group.name) ? KeyIndex.of(popped) : null;
     if (popped === undefined || index === null)
       count += Math.min(lagOf(group, queue, state), queue.nextOffset - endAt(seal, queue));
     else {

@@ -19,11 +19,11 @@ import type { MemberState } from '../../streams/groups/state/groups.ts';
 import { KEEP_TOKENS } from './state/commands.ts';
 import { filterOfIds, idsOfFilter, type KeyFilter } from './state/key-filter.ts';
 import { endAt, type Seal } from './state/seals.ts';
-import { stragglersIn, unfinishedQueues } from './stragglers.ts';
+import { unfinishedKeysIn, unfinishedQueues } from './unfinished-keys.ts';
 
 const CHECK_MS = 200;
 /** The least time between two searches for unfinished keys, each of which passes over all keys that wait. */
-const STRAGGLERS_MS = 1_000;
+const KEY_SEARCH_MS = 1_000;
 /**
  * The longest pause before a leader repeats that it has finished. It can be long, because the broker group that
  * finishes last tells the others at once. A repetition only makes up for a lost note or a new leader.
@@ -42,7 +42,7 @@ interface Wait {
    */
   readonly tokens: Map<string, number>;
   /** The last report of each other broker group that had not finished: its unfinished keys, and its fencing token. */
-  readonly stragglers: Map<string, { readonly keys: KeyFilter; readonly token: number }>;
+  readonly peerKeys: Map<string, { readonly keys: KeyFilter; readonly token: number }>;
   /**
    * The unfinished keys here at the previous search. If keys have a rate, this older filter is used, so that a key
    * which has just finished waits for one more interval.
@@ -51,7 +51,7 @@ interface Wait {
   /** From when the consumer group counts as finished here. This and the next two times are monotonic. */
   finishedAtMs: number | null;
   /** The time of the next search for unfinished keys. */
-  stragglersAtMs: number;
+  searchAtMs: number;
   /** When the leader next reports that it has finished. The pause, `repeatMs`, doubles each time. */
   tellAtMs: number;
   repeatMs: number;
@@ -113,7 +113,7 @@ export class SealWaits implements Deadline, Lifecycle {
       for (const group of seal.waiting) {
         this.#check(seal, group);
         this.#checkUnordered(seal, group);
-        this.#checkStragglers(seal, group);
+        this.#checkUnfinishedKeys(seal, group);
         if (scheduler.shouldYield()) yield;
       }
     }
@@ -169,19 +169,18 @@ export class SealWaits implements Deadline, Lifecycle {
   }
 
   /** Tells the peers which keys are unfinished here, and frees the keys that are unfinished nowhere. */
-  #checkStragglers(seal: Seal, group: string): void {
+  #checkUnfinishedKeys(seal: Seal, group: string): void {
     const { clock, state } = this.#context;
     const topic = state.topics.withId(seal.topicId);
     const wait = this.#waitOf(seal, group);
-    if (topic === undefined || wait.isPassing || clock.monotonicMs() < wait.stragglersAtMs || this.#notesLeft <= 0)
-      return;
+    if (topic === undefined || wait.isPassing || clock.monotonicMs() < wait.searchAtMs || this.#notesLeft <= 0) return;
 
     const queues = unfinishedQueues(state, topic, seal, group);
-    const seen = stragglersIn(this.#context, queues, seal, group);
+    const seen = unfinishedKeysIn(this.#context, queues, seal, group);
     const restMs = seen === null ? 0 : this.#restMs(topic, seal, group);
     let all = restMs > 0 ? wait.seen : seen;
     wait.seen = seen;
-    wait.stragglersAtMs = clock.monotonicMs() + Math.max(STRAGGLERS_MS, restMs);
+    wait.searchAtMs = clock.monotonicMs() + Math.max(KEY_SEARCH_MS, restMs);
     if (all === null) return;
 
     if (queues.length > 0) {
@@ -198,12 +197,12 @@ export class SealWaits implements Deadline, Lifecycle {
 
     let token = Math.max(0, ...wait.tokens.values());
     for (const peer of this.#awaitedPeers(topic, seal, group)) {
-      const told = wait.stragglers.get(peer);
+      const told = wait.peerKeys.get(peer);
       if (told === undefined) return;
       all |= told.keys;
       token = Math.max(token, told.token);
     }
-    if (all !== seal.stragglers.get(group)) this.#freeOthers(seal, group, all, this.#tokenAbove(token, seal));
+    if (all !== seal.unfinishedKeys.get(group)) this.#freeOthers(seal, group, all, this.#tokenAbove(token, seal));
   }
 
   /**
@@ -211,9 +210,9 @@ export class SealWaits implements Deadline, Lifecycle {
    * tokens is applied. Otherwise a key's newer message could get a lower token than its older one had in another broker
    * group.
    */
-  #freeOthers(seal: Seal, group: string, stragglers: KeyFilter, token: number): void {
+  #freeOthers(seal: Seal, group: string, unfinishedKeys: KeyFilter, token: number): void {
     this.#commands.propose(passing(group, [], token), (error) => {
-      if (error === null) seal.stragglers.set(group, stragglers);
+      if (error === null) seal.unfinishedKeys.set(group, unfinishedKeys);
     });
   }
 
@@ -230,10 +229,10 @@ export class SealWaits implements Deadline, Lifecycle {
     const waits = this.#waits.get(seal) ?? new Map<string, Wait>();
     const wait = waits.get(group) ?? {
       tokens: new Map(),
-      stragglers: new Map(),
+      peerKeys: new Map(),
       seen: null,
       finishedAtMs: null,
-      stragglersAtMs: Number.NEGATIVE_INFINITY,
+      searchAtMs: Number.NEGATIVE_INFINITY,
       tellAtMs: Number.NEGATIVE_INFINITY,
       repeatMs: CHECK_MS / 2,
       isPassing: false,
@@ -262,7 +261,7 @@ export class SealWaits implements Deadline, Lifecycle {
     const wait = this.#waitOf(seal, group);
     if (isFinished) wait.tokens.set(peer, token);
     else {
-      wait.stragglers.set(peer, { keys: filterOfIds(ids), token });
+      wait.peerKeys.set(peer, { keys: filterOfIds(ids), token });
       seal.byKey.add(group);
     }
     this.#check(seal, group);

@@ -170,7 +170,7 @@ export class KeyIndex implements QueueWatcher {
     const old = this.#barriers;
     if (
       barriers.length === old.length &&
-      barriers.every(({ end, stragglers }, i) => end === old[i]?.end && stragglers === old[i].stragglers)
+      barriers.every(({ end, unfinishedKeys }, i) => end === old[i]?.end && unfinishedKeys === old[i].unfinishedKeys)
     )
       return;
     this.#barriers = barriers;
@@ -187,7 +187,7 @@ export class KeyIndex implements QueueWatcher {
   #isBarred({ line, isKeyless }: Key): boolean {
     if (this.#barriers.length === 0 || line.length === 0 || isKeyless) return false;
     return this.#barriers.some(
-      ({ end, stragglers }) => line.head >= end && (stragglers === undefined || mayHave(stragglers, line.hash)),
+      ({ end, unfinishedKeys }) => line.head >= end && (unfinishedKeys === undefined || mayHave(unfinishedKeys, line.hash)),
     );
   }
 

@@ -32,10 +32,10 @@ export const sealFor = (seals: Seals, topicId: number, request: ServedRequest): 
     ? undefined
     : seals.of(topicId).find((seal) => seal.waiting.has(request.group) && stopsAt(seal, request));
 
-/** A seal in one queue. From `end` on, the messages of its stragglers wait; all do while those are unknown. */
+/** A seal in one queue. From `end` on, the messages of its unfinished keys wait; all do while those are unknown. */
 export interface Barrier {
   readonly end: number;
-  readonly stragglers: KeyFilter | undefined;
+  readonly unfinishedKeys: KeyFilter | undefined;
 }
 const NO_BARRIERS: readonly Barrier[] = [];
 
@@ -51,16 +51,17 @@ export function barriersFor(
   return seals
     .of(topicId)
     .filter((seal) => seal.waiting.has(group) && stopsAt(seal, request))
-    .map(({ ends, stragglers }) => ({
+    .map(({ ends, unfinishedKeys }) => ({
       end: ends[queueId] ?? 0,
-      stragglers: isKeyed(request) ? stragglers.get(group) : undefined,
+      unfinishedKeys: isKeyed(request) ? unfinishedKeys.get(group) : undefined,
     }));
 }
 
 /** The end of the messages that the pop may take, or whose keys it may look at. */
 export function endForPop(seals: Seals, { topic, queueId, nextOffset }: QueueState, request: ServedRequest): number {
   return (
-    barriersFor(seals, topic.id, queueId, request).find(({ stragglers }) => stragglers === undefined)?.end ?? nextOffset
+    barriersFor(seals, topic.id, queueId, request).find(({ unfinishedKeys }) => unfinishedKeys === undefined)?.end ??
+    nextOffset
   );
 }
 

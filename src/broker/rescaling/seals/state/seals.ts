@@ -49,12 +49,12 @@ export interface Seal {
    * (../unfinished-keys.ts). Other keys need not wait. Without an entry, all keys wait. The leader fills it in
    * ../waits.ts, and it is not part of the state.
    */
-  readonly stragglers: Map<string, KeyFilter>;
+  readonly unfinishedKeys: Map<string, KeyFilter>;
   /** The consumer groups whose order by queue is served by key here (../order-by-key.ts). Only a leader knows them. */
   readonly byKey: Set<string>;
 }
 
-const leadersMemory = (): Pick<Seal, 'stragglers' | 'byKey'> => ({ stragglers: new Map(), byKey: new Set() });
+const leadersMemory = (): Pick<Seal, 'unfinishedKeys' | 'byKey'> => ({ unfinishedKeys: new Map(), byKey: new Set() });
 
 /** Where a queue ends for a reader that stops at the seal. */
 export const endAt = (seal: Seal | undefined, { queueId, nextOffset }: QueueState): number =>

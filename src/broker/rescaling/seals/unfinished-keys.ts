@@ -26,7 +26,7 @@ export function unfinishedQueues({ groups }: State, topic: TopicState, { ends }:
  * filter.
  * @returns null if the keys are too many, or not all known. Leaders read keys only for order by key and for fairness
  */
-export function stragglersIn(
+export function unfinishedKeysIn(
   { observations, state: { pop } }: BrokerContext,
   queues: readonly QueueState[],
   { ends }: Seal,
@@ -44,10 +44,10 @@ export function stragglersIn(
       const checkpoint = popped.checkpointWith(offset);
       return !(checkpoint && (checkpoint.isSleeping || observations.attempts.dependent.has(checkpoint)));
     };
-    const isStraggler = ({ first, line, started }: Key): boolean =>
+    const isUnfinished = ({ first, line, started }: Key): boolean =>
       first < end &&
       (index.rule.isOrdered || line.head < end || started.all.some((offset) => offset < end && counts(offset)));
-    for (const [hash, key] of index.keys) if (isStraggler(key) && hashes.push(hash) > MAX_FILTER_KEYS) return null;
+    for (const [hash, key] of index.keys) if (isUnfinished(key) && hashes.push(hash) > MAX_FILTER_KEYS) return null;
   }
   return filterOf(hashes);
 }
