@@ -44,9 +44,9 @@ export function unfinishedKeysIn(
       const checkpoint = popped.checkpointWith(offset);
       return !(checkpoint && (checkpoint.isSleeping || observations.attempts.dependent.has(checkpoint)));
     };
-    const isUnfinished = ({ first, line, started }: Key): boolean =>
+    const isUnfinished = ({ first, fifo, started }: Key): boolean =>
       first < end &&
-      (index.rule.isOrdered || line.head < end || started.all.some((offset) => offset < end && counts(offset)));
+      (index.rule.isOrdered || fifo.head < end || started.all.some((offset) => offset < end && counts(offset)));
     for (const [hash, key] of index.keys) if (isUnfinished(key) && hashes.push(hash) > MAX_FILTER_KEYS) return null;
   }
   return filterOf(hashes);

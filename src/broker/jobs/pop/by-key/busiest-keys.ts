@@ -9,7 +9,7 @@ import type { Session } from '../../../requests/session.ts';
 import { lagCostOf, lagOf } from '../../../streams/groups/describe.ts';
 import type { Reader } from '../../../streams/pull/reader.ts';
 import { messagesOf, textOf } from '../serving/read-messages.ts';
-import type { Hold, Key } from './key.ts';
+import type { Key, WaitReason } from './key.ts';
 import { readForKeys } from './key-hashes.ts';
 import { KeyIndex } from './key-index.ts';
 
@@ -100,7 +100,7 @@ function rowOf(queue: QueueState, index: KeyIndex, key: Key): Row {
   const { size, counts, isKeyless, first: offset } = key;
   const inProgress = key.inProgress + counts.finishing;
   const retrying = counts.retrying + counts.due - key.urgentCount;
-  const heldBy = size > inProgress + counts.retrying + counts.postponed ? index.holdOf(key) : null;
+  const heldBy = size > inProgress + counts.retrying + counts.postponed ? index.waitReasonOf(key) : null;
   const listed = {
     isKeyless,
     queueId: queue.queueId,
@@ -110,12 +110,12 @@ function rowOf(queue: QueueState, index: KeyIndex, key: Key): Row {
     retrying,
     ...(counts.postponed > 0 && { postponed: counts.postponed }),
   };
-  return { queue, size, listed: { ...listed, ...holdFields(heldBy, key) } };
+  return { queue, size, listed: { ...listed, ...reasonFields(heldBy, key) } };
 }
 
 /** Released clients refuse further values of `heldBy`. */
-function holdFields(hold: Hold | null, key: Key): Pick<ListedKey, 'heldBy' | 'arePostponed' | 'isPaused'> {
-  if (hold === null) return {};
-  if (hold === 'pause') return { heldBy: 'backOff', isPaused: true };
-  return { heldBy: hold, ...(hold === 'retries' && key.hasTooManyPostponed && { arePostponed: true }) };
+function reasonFields(reason: WaitReason | null, key: Key): Pick<ListedKey, 'heldBy' | 'arePostponed' | 'isPaused'> {
+  if (reason === null) return {};
+  if (reason === 'pause') return { heldBy: 'backOff', isPaused: true };
+  return { heldBy: reason, ...(reason === 'retries' && key.hasTooManyPostponed && { arePostponed: true }) };
 }

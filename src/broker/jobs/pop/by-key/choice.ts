@@ -119,7 +119,7 @@ export class KeyChoice implements Choice {
 
   keep(from: number, to: number): void {
     const isKept = ([{ offset }]: readonly [Job, number]): boolean => offset >= from && offset < to;
-    // Last first, so that each goes back to the head of its line.
+    // Last first, so that each goes back to the head of its FIFO.
     for (const chosen of this.#jobs.toReversed()) if (!isKept(chosen)) this.#index.release(...chosen);
     this.#jobs = this.#jobs.filter(isKept);
   }

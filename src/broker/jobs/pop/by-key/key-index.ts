@@ -4,8 +4,17 @@ import type { LimitShare } from '../../controls/state/limit-share.ts';
 import { type Checkpoint, Phase } from '../state/checkpoints.ts';
 import { OffsetRuns } from '../state/offset-runs.ts';
 import type { PopQueue, QueueWatcher, Skipped } from '../state/pop-queue.ts';
-import { type EndState, type Hold, type HoldSource, type Job, type JobState, Key, NO_KEY, type Rule } from './key.ts';
-import { KeyLines } from './key-lines.ts';
+import {
+  type EndState,
+  type Job,
+  type JobState,
+  Key,
+  NO_KEY,
+  type Rule,
+  type RuleSource,
+  type WaitReason,
+} from './key.ts';
+import { KeyFifos } from './key-fifos.ts';
 import { KeyRates } from './key-rates.ts';
 import { KeylessTenant } from './keyless-tenant.ts';
 import { OwnKeys } from './own-keys.ts';
@@ -50,7 +59,7 @@ let lastTicket = 0;
  * The ordering keys of one queue's unfinished messages. This is only the leader's memory, and apply keeps it up to
  * date.
  *
- * A message whose key is known is either in the line of its key, or a `Job` (key.ts). The keys of checkpoints are read
+ * A message whose key is known is either in the FIFO of its key, or a `Job` (key.ts). The keys of checkpoints are read
  * first, and nothing is offered before all are known. Those of waiting messages are then read in the order of the
  * offsets. So the counts and the head of a known key are final, and the index can serve pops while it is still being
  * read from the log. An urgent job is the exception: it gets its checkpoint while earlier messages may be unread. So in
@@ -63,13 +72,13 @@ export class KeyIndex implements QueueWatcher {
   expectsTakesTo = 0;
   readonly #queue: PopQueue;
   readonly #keys = new Map<number, Key>();
-  readonly #lines = new KeyLines();
+  readonly #fifos = new KeyFifos();
   readonly #jobs = new Map<number, Job>();
   /** Messages of checkpoints whose keys are unread or in doubt, and the offset from which waiting ones are unread. */
   readonly #unreadStarted = new OffsetRuns();
   #readTo = 0;
   /**
-   * Ids that may stand for other keys since the list of own limits has changed. Their lines are searched from an offset
+   * Ids that may stand for other keys since the list of own limits has changed. Their FIFOs are searched from an offset
    * on, and the messages in them count as unread again.
    */
   readonly #doubtful = new Set<number>();
@@ -94,7 +103,7 @@ export class KeyIndex implements QueueWatcher {
   #barriers: readonly Barrier[] = [];
   /** null: the group is not fair. */
   #keyless: KeylessTenant | null;
-  readonly #held: Record<HoldSource, number> = { common: 0, own: 0, paused: 0 };
+  readonly #held: Record<RuleSource, number> = { common: 0, own: 0, paused: 0 };
   #orderedUntilMs = Number.NEGATIVE_INFINITY;
   /** The log time up to which the states of the jobs are right. */
   #nowMs: number;
@@ -156,8 +165,8 @@ export class KeyIndex implements QueueWatcher {
       if (key === undefined) continue;
 
       for (const offset of key.started.all) this.#markUnread(offset);
-      if (key.line.length === 0) continue;
-      this.#doubtfulFrom = this.#doubtful.size === 0 ? key.line.head : Math.min(this.#doubtfulFrom, key.line.head);
+      if (key.fifo.length === 0) continue;
+      this.#doubtfulFrom = this.#doubtful.size === 0 ? key.fifo.head : Math.min(this.#doubtfulFrom, key.fifo.head);
       this.#doubtful.add(id);
     }
 
@@ -180,14 +189,15 @@ export class KeyIndex implements QueueWatcher {
   /** The messages that wait at a seal. It passes over all keys. */
   countBarred(): number {
     let count = 0;
-    for (const { isBarred, line } of this.#keys.values()) if (isBarred) count += line.length;
+    for (const { isBarred, fifo } of this.#keys.values()) if (isBarred) count += fifo.length;
     return count;
   }
 
-  #isBarred({ line, isKeyless }: Key): boolean {
-    if (this.#barriers.length === 0 || line.length === 0 || isKeyless) return false;
+  #isBarred({ fifo, isKeyless }: Key): boolean {
+    if (this.#barriers.length === 0 || fifo.length === 0 || isKeyless) return false;
     return this.#barriers.some(
-      ({ end, unfinishedKeys }) => line.head >= end && (unfinishedKeys === undefined || mayHave(unfinishedKeys, line.hash)),
+      ({ end, unfinishedKeys }) =>
+        fifo.head >= end && (unfinishedKeys === undefined || mayHave(unfinishedKeys, fifo.hash)),
     );
   }
 
@@ -252,7 +262,7 @@ export class KeyIndex implements QueueWatcher {
     return key.first === offset && !(checkpoint?.isUrgent === true && this.#hasUnreadBefore(offset));
   }
 
-  /** The messages whose keys must be read next, ascending. During a search of doubtful lines, it may find none yet. */
+  /** The messages whose keys must be read next, ascending. During a search of doubtful FIFOs, it may find none yet. */
   unread(count: number): number[] {
     if (this.knowsStarted) return this.#queue.waiting.lowest(count, undefined, this.#readTo);
 
@@ -260,11 +270,11 @@ export class KeyIndex implements QueueWatcher {
     return this.#unreadStarted.lowest(count);
   }
 
-  /** It goes in steps, because a line can have a million messages. */
+  /** It goes in steps, because a FIFO can have a million messages. */
   #searchDoubtful(count: number): void {
     const offsets = this.#queue.waiting.lowest(count, undefined, this.#doubtfulFrom);
     for (const offset of offsets)
-      if (this.#doubtful.has(this.#lines.hashOf(offset) ?? NO_KEY)) this.#markUnread(offset);
+      if (this.#doubtful.has(this.#fifos.hashOf(offset) ?? NO_KEY)) this.#markUnread(offset);
 
     this.#doubtfulFrom = (offsets.at(-1) ?? this.#readTo) + 1;
     if (this.#doubtfulFrom >= this.#readTo) this.#doubtful.clear();
@@ -279,14 +289,14 @@ export class KeyIndex implements QueueWatcher {
     if (this.#unreadStarted.delete(offset)) this.#assign(offset, hash);
     else if (offset >= this.#readTo && this.#queue.waiting.has(offset)) {
       this.#readTo = offset + 1;
-      this.#joinLine(this.#keyOf(hash), offset);
+      this.#enqueue(this.#keyOf(hash), offset);
     }
   }
 
   /** Gives a message its key, or moves it there from a key with which it has shared a hash. */
   #assign(offset: number, hash: number): void {
     const job = this.#jobs.get(offset);
-    const known = job?.key.line.hash ?? this.#lines.hashOf(offset);
+    const known = job?.key.fifo.hash ?? this.#fifos.hashOf(offset);
     if (known === hash) return;
 
     if (job !== undefined) {
@@ -295,16 +305,16 @@ export class KeyIndex implements QueueWatcher {
       job.key = this.#keyOf(hash);
       this.#set(job);
     } else if (known !== undefined) {
-      this.#file(this.#leaveLine(offset) as Key);
-      this.#joinLine(this.#keyOf(hash), offset);
+      this.#file(this.#dequeue(offset) as Key);
+      this.#enqueue(this.#keyOf(hash), offset);
     } else {
       const checkpoint = this.#queue.checkpointWith(offset);
       if (checkpoint !== undefined) this.#settle(this.#keyOf(hash), offset, checkpoint);
     }
   }
 
-  #joinLine(key: Key, offset: number): void {
-    this.#lines.add(key.line, offset);
+  #enqueue(key: Key, offset: number): void {
+    this.#fifos.add(key.fifo, offset);
     this.#file(key);
   }
 
@@ -319,8 +329,8 @@ export class KeyIndex implements QueueWatcher {
 
   /** Forgets up to `count` waiting messages that retention has deleted. @returns whether more are left */
   forgetBelow(minOffset: number, count: number): boolean {
-    for (let left = count; left > 0 && this.#lines.first < minOffset; left--) this.finished(this.#lines.first);
-    return this.#lines.first < minOffset;
+    for (let left = count; left > 0 && this.#fifos.first < minOffset; left--) this.finished(this.#fifos.first);
+    return this.#fifos.first < minOffset;
   }
 
   #keyOf(hash: number): Key {
@@ -345,7 +355,7 @@ export class KeyIndex implements QueueWatcher {
   }
 
   /** For a fair group without limits for keys: whether a new job might have to wait for its key. */
-  get holdsAnyKey(): boolean {
+  get hasThrottledKey(): boolean {
     return this.#rule.isOrdered || this.#stopped.size > 0;
   }
 
@@ -377,7 +387,7 @@ export class KeyIndex implements QueueWatcher {
     };
   }
 
-  /** A retry goes before its key's line. Without fairness, the search finds retries as for any pop. */
+  /** A retry goes before its key's FIFO. Without fairness, the search finds retries as for any pop. */
   #nextOf(key: Key, { skipped, onlyRetries }: JobFilter): number | undefined {
     const isOrdered = this.#rule.isOrdered && !key.isKeyless;
     const isFree = (offset: number): boolean => !skipped.has(this.#jobs.get(offset)?.checkpoint?.id ?? 0);
@@ -390,12 +400,12 @@ export class KeyIndex implements QueueWatcher {
     }
 
     const isHeadFree = isOrdered ? key.isHeadNext : !key.hasTooManyRetries;
-    return isHeadFree && !key.isBarred && !onlyRetries && key.line.length > 0 ? key.line.head : undefined;
+    return isHeadFree && !key.isBarred && !onlyRetries && key.fifo.length > 0 ? key.fifo.head : undefined;
   }
 
   /** Reserves the job of an offer that was just made. Pass it to release() when its delivery has ended. */
   choose({ key, offset, checkpoint }: Offer): Job {
-    if (checkpoint === null) this.#lines.delete(key.line, offset);
+    if (checkpoint === null) this.#fifos.delete(key.fifo, offset);
     key.ticket = ++lastTicket;
     const job = this.#set({ key, offset, checkpoint, state: 'chosen' });
     if (key.isKeyless) this.#keyless?.chosen(job);
@@ -418,7 +428,7 @@ export class KeyIndex implements QueueWatcher {
     if (key.isKeyless) this.#keyless?.released(job);
     if (checkpoint !== null) this.#settle(key, offset, checkpoint);
     else {
-      if (this.#queue.waiting.has(offset)) this.#lines.add(key.line, offset);
+      if (this.#queue.waiting.has(offset)) this.#fifos.add(key.fifo, offset);
       this.#end(job);
     }
   }
@@ -479,16 +489,16 @@ export class KeyIndex implements QueueWatcher {
 
   /** Number of messages whose keys are known. */
   get knownCount(): number {
-    return this.#lines.size + this.#jobs.size;
+    return this.#fifos.size + this.#jobs.size;
   }
 
   /** Numbers of the messages whose keys a fair group's limits and pauses hold back now. */
-  get held(): Readonly<Record<HoldSource, number>> {
+  get held(): Readonly<Record<RuleSource, number>> {
     return this.#held;
   }
 
-  holdOf(key: Key): Hold | null {
-    return key.hold(this.#rule, this.#rates.bucketOf(key), this.#nowMs);
+  waitReasonOf(key: Key): WaitReason | null {
+    return key.waitReason(this.#rule, this.#rates.bucketOf(key), this.#nowMs);
   }
 
   /** Number of messages that wait for this one, in order by key; 0 unless it is the first of its key. */
@@ -503,7 +513,7 @@ export class KeyIndex implements QueueWatcher {
    */
   aheadOf(offset: number): Checkpoint | null {
     if (!this.#rule.isOrdered) return null;
-    const key = this.#jobs.get(offset)?.key ?? this.#keys.get(this.#lines.hashOf(offset) ?? NO_KEY);
+    const key = this.#jobs.get(offset)?.key ?? this.#keys.get(this.#fifos.hashOf(offset) ?? NO_KEY);
     if (key === undefined || key.isKeyless || key.first === offset) return null;
     return this.#jobs.get(key.first)?.checkpoint ?? null;
   }
@@ -514,17 +524,17 @@ export class KeyIndex implements QueueWatcher {
     if (checkpoint.isUrgent) this.#lastUrgent = Math.max(this.#lastUrgent, checkpoint.baseOffset);
     for (const offset of checkpoint.offsetsLeft()) {
       const job = this.#jobs.get(offset);
-      const key = job?.key ?? this.#leaveLine(offset);
+      const key = job?.key ?? this.#dequeue(offset);
       if (job?.state === 'chosen' && delivers(checkpoint, job) && !this.#exempt.has(job))
         this.#rates.charge(job.key, checkpoint.delivery.sinceMs);
       if (key !== undefined) this.#settle(key, offset, checkpoint);
-      if (key === undefined || (this.#doubtful.size > 0 && this.#doubtful.has(key.line.hash))) this.#markUnread(offset);
+      if (key === undefined || (this.#doubtful.size > 0 && this.#doubtful.has(key.fifo.hash))) this.#markUnread(offset);
     }
   }
 
   finished(offset: number): void {
     const job = this.#jobs.get(offset);
-    const key = job === undefined ? this.#leaveLine(offset) : undefined;
+    const key = job === undefined ? this.#dequeue(offset) : undefined;
     if (job !== undefined) this.#end(job);
     else if (key !== undefined) this.#file(key);
     if (this.#unreadStarted.size > 0) this.#unreadStarted.delete(offset);
@@ -536,11 +546,11 @@ export class KeyIndex implements QueueWatcher {
 
   // ---- bookkeeping --------------------------------------------------------------------------------------------------
 
-  /** @returns the key of the message, if it was in a line */
-  #leaveLine(offset: number): Key | undefined {
-    const hash = this.#lines.hashOf(offset);
+  /** @returns the key of the message, if it was in a FIFO */
+  #dequeue(offset: number): Key | undefined {
+    const hash = this.#fifos.hashOf(offset);
     const key = hash === undefined ? undefined : this.#keys.get(hash);
-    if (key !== undefined) this.#lines.delete(key.line, offset);
+    if (key !== undefined) this.#fifos.delete(key.fifo, offset);
     return key;
   }
 
@@ -577,8 +587,8 @@ export class KeyIndex implements QueueWatcher {
     const nowMs = this.#nowMs;
     const isFair = this.#rule.limit !== undefined;
     key.isBarred = this.#isBarred(key);
-    const hold = key.line.length > 0 || (isFair && key.due.size > 0) ? this.holdOf(key) : undefined;
-    this.#countHeld(key, hold);
+    const reason = key.fifo.length > 0 || (isFair && key.due.size > 0) ? this.waitReasonOf(key) : undefined;
+    this.#countHeld(key, reason);
     if (key.counts.resting > 0 || key.hasTooManyRetries) this.#stopped.add(key);
     else if (this.#stopped.size > 0) this.#stopped.delete(key);
     if (key.isKeyless) this.#keyless?.changed(this.#queue, this, key);
@@ -586,11 +596,11 @@ export class KeyIndex implements QueueWatcher {
       // With a new bucket, the key could send its next message early.
       const keptMs = key.bucket?.emptyInMs(nowMs) ?? 0;
       this.#place(key, keptMs > 0 ? this.#timed : null, nowMs + keptMs, key.ticket);
-      if (keptMs === 0) this.#keys.delete(key.line.hash);
-    } else if (hold === null) {
+      if (keptMs === 0) this.#keys.delete(key.fifo.hash);
+    } else if (reason === null) {
       const rank = isFair ? key.inProgress : 0;
-      this.#place(key, this.#ready, key.urgentCount > 0 ? URGENT_RANK : rank, isFair ? key.ticket : key.line.head);
-    } else if (hold !== 'rate') this.#place(key, null, 0, 0);
+      this.#place(key, this.#ready, key.urgentCount > 0 ? URGENT_RANK : rank, isFair ? key.ticket : key.fifo.head);
+    } else if (reason !== 'rate') this.#place(key, null, 0, 0);
     else
       this.#place(
         key,
@@ -600,13 +610,13 @@ export class KeyIndex implements QueueWatcher {
       );
   }
 
-  #countHeld(key: Key, hold: Hold | null | undefined): void {
+  #countHeld(key: Key, reason: WaitReason | null | undefined): void {
     if (key.heldCount > 0) this.#held[key.heldBy] -= key.heldCount;
     key.heldCount = 0;
-    if (hold === null || hold === undefined || hold === 'order') return;
+    if (reason === null || reason === undefined || reason === 'order') return;
 
-    key.heldCount = key.line.length + (hold === 'pause' ? key.due.size : 0);
-    if (hold === 'pause') key.heldBy = 'paused';
+    key.heldCount = key.fifo.length + (reason === 'pause' ? key.due.size : 0);
+    if (reason === 'pause') key.heldBy = 'paused';
     else key.heldBy = key.own === undefined ? 'common' : 'own';
     this.#held[key.heldBy] += key.heldCount;
   }

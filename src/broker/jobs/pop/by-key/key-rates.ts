@@ -26,7 +26,7 @@ export class KeyRates {
 
   /** null: no rate applies to the key. */
   bucketOf(key: Key): LimitShare | null {
-    return key.isKeyless ? null : (key.bucket ?? this.#initialOf(key.line.hash));
+    return key.isKeyless ? null : (key.bucket ?? this.#initialOf(key.fifo.hash));
   }
 
   #initialOf(id: number): LimitShare | null {
@@ -54,7 +54,7 @@ export class KeyRates {
 
     this.#initialOfOwn = new Map(ownRatesOf(limit).map(([id, rate]) => [id, changed(this.#initialOf(id), rate)]));
     this.#initial = changed(this.#initial, rateOf(limit));
-    for (const key of keys) key.bucket &&= changed(key.bucket, this.#initialOf(key.line.hash)?.limit ?? null);
+    for (const key of keys) key.bucket &&= changed(key.bucket, this.#initialOf(key.fifo.hash)?.limit ?? null);
   }
 }
 

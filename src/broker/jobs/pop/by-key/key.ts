@@ -3,11 +3,11 @@ import type { KeyLimit, ListedKey } from '../../../../protocol/operations/group-
 import { StateLimits } from '../../../limits.ts';
 import type { LimitShare } from '../../controls/state/limit-share.ts';
 import type { Checkpoint } from '../state/checkpoints.ts';
-import { KeyLine } from './key-lines.ts';
+import { KeyFifo } from './key-fifos.ts';
 import type { LimitOfKey } from './own-keys.ts';
 import { SortedOffsets } from './sorted-offsets.ts';
 
-/** The hash of the messages without an ordering key. They share a line, but no order and no limits. */
+/** The hash of the messages without an ordering key. They share a FIFO, but no order and no limits. */
 export const NO_KEY = -1;
 
 /** How the keys of a queue are served. At least one of the two modes is on. */
@@ -28,7 +28,7 @@ export type JobState = 'chosen' | 'running' | EndState | 'due';
 export type EndState = 'finishing' | 'retrying' | 'postponed' | 'resting';
 
 /**
- * An unfinished message that has left its key's line. Each change of state makes a new object, so a holder can tell if
+ * An unfinished message that has left its key's FIFO. Each change of state makes a new object, so a holder can tell if
  * it is outdated.
  */
 export interface Job {
@@ -40,13 +40,13 @@ export interface Job {
   readonly checkpoint: Checkpoint | null;
 }
 
-export type Hold = NonNullable<ListedKey['heldBy']> | 'pause';
+export type WaitReason = NonNullable<ListedKey['heldBy']> | 'pause';
 /** Whose rule holds a key back: that of all keys, its own limit, or its pause. */
-export type HoldSource = 'common' | 'own' | 'paused';
+export type RuleSource = 'common' | 'own' | 'paused';
 
 /** The unfinished messages of one ordering key, and the rules for starting the next one. */
 export class Key {
-  readonly line: KeyLine;
+  readonly fifo: KeyFifo;
   /** undefined: the key is served like all others. */
   own: LimitOfKey | undefined;
   /** The offsets of its jobs, and of those that are due. */
@@ -73,29 +73,29 @@ export class Key {
   order = 0;
   /** Whether the index also lists it among the keys with a retry to start. */
   offersRetry = false;
-  /** The head of its line is behind a seal, before which the key may have unfinished messages in another queue. */
+  /** The head of its FIFO is behind a seal, before which the key may have unfinished messages in another queue. */
   isBarred = false;
   /** Its part of KeyIndex.held. */
   heldCount = 0;
-  heldBy: HoldSource = 'common';
+  heldBy: RuleSource = 'common';
 
   constructor(hash: number, ticket: number) {
-    this.line = new KeyLine(hash);
+    this.fifo = new KeyFifo(hash);
     this.ticket = ticket;
   }
 
   get isKeyless(): boolean {
-    return this.line.hash === NO_KEY;
+    return this.fifo.hash === NO_KEY;
   }
 
   /** Number of unfinished messages. */
   get size(): number {
-    return this.line.length + this.started.size;
+    return this.fifo.length + this.started.size;
   }
 
   /** Offset of the oldest unfinished message. */
   get first(): number {
-    return Math.min(this.line.head, this.started.first);
+    return Math.min(this.fifo.head, this.started.first);
   }
 
   get urgentCount(): number {
@@ -118,10 +118,10 @@ export class Key {
   }
 
   /**
-   * For order by key: whether nothing that is unfinished precedes the head of the line, except jobs that are finishing.
+   * For order by key: whether nothing that is unfinished precedes the head of the FIFO, except jobs that are finishing.
    */
   get isHeadNext(): boolean {
-    return this.started.size === this.counts.finishing || this.line.head < this.started.first;
+    return this.started.size === this.counts.finishing || this.fifo.head < this.started.first;
   }
 
   add({ offset, state, checkpoint }: Job): void {
@@ -146,7 +146,7 @@ export class Key {
    * Why the key may start no job now; null if it may.
    * @param bucket its own, or the one that stands in for it
    */
-  hold({ isOrdered, limit }: Rule, bucket: LimitShare | null, logTimeMs: number): Hold | null {
+  waitReason({ isOrdered, limit }: Rule, bucket: LimitShare | null, logTimeMs: number): WaitReason | null {
     if (this.isKeyless) return null;
     if (this.own?.isPaused === true) return 'pause';
     if (limit !== undefined && this.counts.resting > 0) return 'backOff';

@@ -16,7 +16,7 @@
  *                  order by key                            fairness
  *     looks        when no key is ready                    always, up to the queue's end (look-ahead.ts)
  *     chooses      the oldest messages of one queue        by tickets, among all queues (fair-choice.ts)
- *     retries      as for any pop                          from the front of their key's line
+ *     retries      as for any pop                          from the front of their key's FIFO
  *
  * A fair group without limits for keys skips these steps while it has nothing to choose. A parked pop then takes the
  * jobs in the write group of their sends, and the index learns their keys from its answer (followTakes()).
@@ -44,7 +44,7 @@ import { NO_IDS, type PopQueue } from '../state/pop-queue.ts';
 import type { WaitingRoom } from '../state/waiting-room.ts';
 import { type Choice, KeyChoice, plainChoice } from './choice.ts';
 import { type Bid, chooseFairly } from './fair-choice.ts';
-import { type HoldSource, NO_KEY } from './key.ts';
+import { NO_KEY, type RuleSource } from './key.ts';
 import { keyHashesOf, readForKeys } from './key-hashes.ts';
 import { KeyIndex } from './key-index.ts';
 import { endForPop, isKeyed, type ServedRequest } from './pop-order.ts';
@@ -113,7 +113,7 @@ export function countHeldByKeys(
   queue: QueueState,
   popped: PopQueue,
   logTimeMs: number,
-): Readonly<Record<HoldSource, number>> {
+): Readonly<Record<RuleSource, number>> {
   const index = hasTrimmed(queue, popped) ? null : KeyIndex.of(popped);
   if (index?.rule.limit === undefined) return NONE_HELD;
 

@@ -229,7 +229,7 @@ export class PopSearch {
     if (popped === undefined || (taken === 0 && !popped.isPopping())) return true;
 
     const index = this.#indexOf(popped, { request, logTimeMs });
-    return !index.hasUnread && !index.hasReady && (taken === 0 || !index.holdsAnyKey);
+    return !index.hasUnread && !index.hasReady && (taken === 0 || !index.hasThrottledKey);
   }
 
   /** Up to `count` queues in which a fair group has keys to read, from the queue `first` on. */

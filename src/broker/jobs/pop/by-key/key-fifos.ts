@@ -1,6 +1,6 @@
 import { SortedRows } from '../../../../base/sorted-rows.ts';
 
-/** Marks the ends of a line. It compares as behind all offsets. */
+/** Marks the ends of a FIFO. It compares as behind all offsets. */
 const END = Number.POSITIVE_INFINITY;
 /** The columns after the offset. */
 const HASH = 1;
@@ -8,10 +8,10 @@ const PREVIOUS = 2;
 const NEXT = 3;
 
 /** The waiting messages of one key, in the order of their offsets. */
-export class KeyLine {
+export class KeyFifo {
   /** Or another id, if a listed key has the same hash (own-keys.ts). */
   readonly hash: number;
-  /** Infinity if the line is empty. */
+  /** Infinity if the FIFO is empty. */
   head: number = END;
   tail: number = END;
   length = 0;
@@ -21,53 +21,53 @@ export class KeyLine {
   }
 }
 
-/** The lines of all keys of a queue, as linked lists in one table outside the heap. A message takes 32 bytes. */
-export class KeyLines {
+/** The FIFOs of all keys of a queue, as linked lists in one table outside the heap. A message takes 32 bytes. */
+export class KeyFifos {
   readonly #rows = new SortedRows(4);
 
   get size(): number {
     return this.#rows.size;
   }
 
-  /** The lowest offset in any line; Infinity if there is none. */
+  /** The lowest offset in any FIFO; Infinity if there is none. */
   get first(): number {
     return this.#rows.keyFrom(0);
   }
 
-  /** undefined: the message is in no line. */
+  /** undefined: the message is in no FIFO. */
   hashOf(offset: number): number | undefined {
     return this.#rows.get(offset, HASH);
   }
 
   /** Quick at the tail, where new messages join, and near the head, where chosen ones come back. */
-  add(line: KeyLine, offset: number): void {
-    const isLast = offset > line.tail;
-    let previous = isLast ? line.tail : END;
-    let next = isLast ? END : line.head;
+  add(fifo: KeyFifo, offset: number): void {
+    const isLast = offset > fifo.tail;
+    let previous = isLast ? fifo.tail : END;
+    let next = isLast ? END : fifo.head;
     while (next < offset) {
       previous = next;
       next = this.#rows.get(next, NEXT) as number;
     }
 
-    this.#rows.set([offset, line.hash, previous, next]);
-    this.#link(line, previous, offset, next, offset);
-    line.length++;
+    this.#rows.set([offset, fifo.hash, previous, next]);
+    this.#link(fifo, previous, offset, next, offset);
+    fifo.length++;
   }
 
-  /** @param offset one that is in the line */
-  delete(line: KeyLine, offset: number): void {
+  /** @param offset one that is in the FIFO */
+  delete(fifo: KeyFifo, offset: number): void {
     const previous = this.#rows.get(offset, PREVIOUS) as number;
     const next = this.#rows.get(offset, NEXT) as number;
     this.#rows.delete(offset);
-    this.#link(line, previous, next, next, previous);
-    line.length--;
+    this.#link(fifo, previous, next, next, previous);
+    fifo.length--;
   }
 
   /** Sets what follows `previous`, and what precedes `next`. */
-  #link(line: KeyLine, previous: number, follower: number, next: number, predecessor: number): void {
-    if (previous === END) line.head = follower;
+  #link(fifo: KeyFifo, previous: number, follower: number, next: number, predecessor: number): void {
+    if (previous === END) fifo.head = follower;
     else this.#rows.update(previous, NEXT, follower);
-    if (next === END) line.tail = predecessor;
+    if (next === END) fifo.tail = predecessor;
     else this.#rows.update(next, PREVIOUS, predecessor);
   }
 }
