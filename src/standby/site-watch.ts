@@ -1,8 +1,8 @@
 import type { Archiver } from '../archive/upload/archiver.ts';
 import type { Broker } from '../broker/broker.ts';
-import { supersededCause } from '../broker/storage/archive/hold.ts';
 import type { SitePort } from '../broker/storage/archive/service.ts';
 import type { ArchiveState } from '../broker/storage/archive/state.ts';
+import { supersededCause } from '../broker/storage/archive/suspension.ts';
 import type { BrokerConfig } from '../config.ts';
 import type { Clock, Timer } from '../io/clock.ts';
 import { type ObjectStore, StoreError } from '../io/object-store.ts';
@@ -111,7 +111,7 @@ export class SiteWatch implements SitePort {
       formation,
       role,
       isSuperseded: state.supersededBy > 0,
-      isSuspended: state.isHeld,
+      isSuspended: state.isSuspended,
       isArchived,
     } as const;
     return { problem: this.#problem.slice(0, MAX_TEXT), copy: null, member };

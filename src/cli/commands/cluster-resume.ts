@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
-import type { Hold } from '../../protocol/operations/archive.ts';
+import type { Suspension } from '../../protocol/operations/archive.ts';
 import { Op } from '../../protocol/operations.ts';
 import { AdminSession } from '../connection/admin-session.ts';
 import { CommandError, type Context, Exit, exitOf, usageError } from '../context.ts';
@@ -18,9 +18,9 @@ interface ResumeFlags extends ClientFlags {
   readonly timeout: number;
 }
 
-interface GroupHold {
+interface GroupStatus {
   readonly brokerName: string;
-  readonly held: Hold | null;
+  readonly held: Suspension | null;
   readonly isSuperseded: boolean;
 }
 
@@ -91,12 +91,12 @@ async function resume(context: Context, flags: ResumeFlags): Promise<void> {
 }
 
 /** Waits until each group has a leader that has replayed its log, and all its replicas. */
-async function untilComplete(context: Context, session: AdminSession, flags: ResumeFlags): Promise<GroupHold[]> {
+async function untilComplete(context: Context, session: AdminSession, flags: ResumeFlags): Promise<GroupStatus[]> {
   const progress = new Progress(context, 5_000);
   const deadlineMs = performance.now() + 1_000 * flags.timeout;
   const brokers = flags.group === undefined ? session.brokers : [session.broker(flags.group)];
   for (;;) {
-    const leaders: GroupHold[] = [];
+    const leaders: GroupStatus[] = [];
     const waits: string[] = [];
     for (const { brokerName } of brokers) {
       const leader = await readyLeader(session, brokerName);
@@ -117,7 +117,7 @@ async function untilComplete(context: Context, session: AdminSession, flags: Res
 }
 
 /** @returns null while the group has no leader that is ready */
-async function readyLeader(session: AdminSession, brokerName: string): Promise<GroupHold | null> {
+async function readyLeader(session: AdminSession, brokerName: string): Promise<GroupStatus | null> {
   try {
     const { held, isSuperseded = false } = (await session.leader(Op.clusterResume, { isCheck: true }, brokerName)).body;
     return { brokerName, held, isSuperseded };

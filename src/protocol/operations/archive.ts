@@ -33,21 +33,23 @@ export const archiveSync = operation(210, {
 /**
  * A group was restored to this log time, and waits for `cluster resume`. `missing`: its replicas that do not vote yet.
  */
-export const hold = map({ restoredToMs: u53, missing: list(u16, 64) });
-export type Hold = Value<typeof hold>;
+export const suspension = map({ restoredToMs: u53, missing: list(u16, 64) });
+export type Suspension = Value<typeof suspension>;
 
 /**
- * Ends the hold of a restored broker group, unless `isCheck`. The answer has the hold as it was; null: there was none.
- * A group that has stopped for another site resumes only with `takesBack`, and then shifts its offsets, unless
- * `keepsOffsets`.
+ * Ends the suspension of a restored broker group, unless `isCheck`. The answer has the suspension as it was; null:
+ * there was none. A group that has stopped for another site resumes only with `takesBack`, and then shifts its offsets,
+ * unless `keepsOffsets`.
  */
 export const clusterResume = operation(211, {
   needs: { cluster: 'Update' },
   answeredBy: 'leader',
   request: map({ isCheck: bool, takesBack: optional(bool), keepsOffsets: optional(bool) }),
   response: map({
-    held: nullable(hold),
-    /** Delayed messages and retries that were due when this request ended the hold; null: they were not counted. */
+    held: nullable(suspension),
+    /**
+     * Delayed messages and retries that were due when this request ended the suspension; null: they were not counted.
+     */
     overdue: nullable(u53),
     /** The group had stopped for another site when the request came. */
     isSuperseded: optional(bool),

@@ -1,5 +1,5 @@
 import { bool, list, map, optional, type Schema, text, textUpTo, u16, u32, u53, type Value } from '../schema.ts';
-import { archiveProgress, hold } from './archive.ts';
+import { archiveProgress, suspension } from './archive.ts';
 import { empty } from './connection.ts';
 import { name, operation } from './operation.ts';
 
@@ -63,7 +63,7 @@ export const raftStatusBody = map({
   version: optional(text),
   /** At a leader that archives its log. */
   archive: optional(archiveProgress),
-  held: optional(hold),
+  held: optional(suspension),
   /** The group has stopped for another site. */
   isSuperseded: optional(bool),
 });

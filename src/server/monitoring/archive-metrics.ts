@@ -23,7 +23,7 @@ export function bindArchive(registry: MetricsRegistry, gauge: BindGauge, view: S
   );
   gauge('ledgermq_archive_uploaded_bytes_total', () => view.archiver?.uploadedBytes);
   gauge('ledgermq_archive_gaps_total', () => view.archiver?.gaps);
-  gauge('ledgermq_group_held', () => Number(view.stateMachine?.archive.isHeld === true));
+  gauge('ledgermq_group_held', () => Number(view.stateMachine?.archive.isSuspended === true));
   gauge('ledgermq_group_superseded', () => Number((view.stateMachine?.archive.supersededBy ?? 0) > 0));
   const copy = (): CopyReport | undefined => view.standby?.report().copy;
   registry.source('ledgermq_standby_state', (emit) => {

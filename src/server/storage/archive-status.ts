@@ -20,11 +20,11 @@ export function archiveStatusOf(
   archiver: Archiver | null,
 ): Pick<RaftStatus, 'archive' | 'held' | 'isSuperseded'> {
   const archive = archiver?.progress() ?? null;
-  const { isHeld, restoredToMs, supersededBy } = state.archive;
+  const { isSuspended, restoredToMs, supersededBy } = state.archive;
   const { learners, replacing } = replica.membership();
   return {
     ...(archive !== null && { archive }),
-    ...(isHeld && { held: { restoredToMs, missing: [...learners, ...replacing] } }),
+    ...(isSuspended && { held: { restoredToMs, missing: [...learners, ...replacing] } }),
     ...(supersededBy > 0 && { isSuperseded: true }),
   };
 }

@@ -156,7 +156,7 @@ export class TopicReconciler implements Deadline, Lifecycle {
 
     const { topics, archive } = this.#context.state;
     this.#once(record.name, (done) => {
-      const endsRestored = record.deleted && topics.named(record.name) !== undefined && archive.isHeld;
+      const endsRestored = record.deleted && topics.named(record.name) !== undefined && archive.isSuspended;
       this.#commands.propose(putOfRecord(record), (error) => {
         done();
 

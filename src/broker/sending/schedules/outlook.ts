@@ -6,7 +6,7 @@ import { Perm } from '../../../protocol/perm.ts';
 import type { TopicState } from '../../admin/topics/state/topics.ts';
 import type { BrokerContext } from '../../context.ts';
 import { resumeText } from '../../rescaling/moves/remains.ts';
-import { heldCause } from '../../storage/archive/hold.ts';
+import { suspendedCause } from '../../storage/archive/suspension.ts';
 import { logTimeAheadMs } from '../delay/clock-wait.ts';
 import { Calendar, type Recurrence, recurrenceOf } from './calendar.ts';
 import { isRunning, type ScheduleRow } from './state/schedules.ts';
@@ -68,7 +68,7 @@ export class Outlook {
   obstacle(topic: TopicState): string | null {
     const { id, name, perm, ownPerm, placement } = topic;
     const { archive, brokerName, seals } = this.#context.state;
-    if (archive.isHeld) return heldCause(brokerName);
+    if (archive.isSuspended) return suspendedCause(brokerName);
     if ((perm & Perm.write) === 0)
       return `topic ${name} is not writable; \`ledgermq topic update ${name} --perm rw\` allows writing`;
     if ((ownPerm & Perm.write) === 0) {

@@ -1,5 +1,5 @@
 import { LedgerError } from '../../../protocol/errors.ts';
-import type { ArchiveProgress, Hold } from '../../../protocol/operations/archive.ts';
+import type { ArchiveProgress, Suspension } from '../../../protocol/operations/archive.ts';
 import type { RequestBody, ResponseBody } from '../../../protocol/operations.ts';
 import type { BrokerContext } from '../../context.ts';
 import type { AdminHooks } from '../../ports.ts';
@@ -26,7 +26,9 @@ export interface SitePort {
   compare(request: RequestBody<'siteStanding'>): ResponseBody<'siteStanding'>;
 }
 
-/** Handles operators' requests about the archive, and ends the hold after a restore or the stop for another site. */
+/**
+ * Handles operators' requests about the archive, and ends the suspension after a restore or the stop for another site.
+ */
 export class ArchiveService {
   /** null without the setting standbyOf. */
   site: SitePort | null = null;
@@ -68,7 +70,7 @@ export class ArchiveService {
       return this.#resumeSuperseded(takesBack && !isCheck, keepsOffsets);
     checkReady(this.#context);
     const held = this.#hooks.raftStatus().held ?? null;
-    return held === null || isCheck ? { held, overdue: null } : this.#endHold(held);
+    return held === null || isCheck ? { held, overdue: null } : this.#endSuspension(held);
   }
 
   /** The higher generation makes the leader claim the group, so that the other site stops if it returns. */
@@ -84,8 +86,8 @@ export class ArchiveService {
     });
   }
 
-  async #endHold(held: Hold): Promise<ReadyAnswer<'clusterResume'>> {
-    // The count only informs, so an index that cannot be read must not keep the group held.
+  async #endSuspension(held: Suspension): Promise<ReadyAnswer<'clusterResume'>> {
+    // The count only informs, so an index that cannot be read must not keep the group suspended.
     const overdue = await countOverdue(this.#context).catch(() => null);
     checkReady(this.#context);
     const { brokerName } = this.#context.state;

@@ -28,7 +28,7 @@ export class ArchiveState implements StateTable, CommandHandler<typeof ARCHIVE_C
    * The group was restored and waits for `cluster resume`: clients cannot send or consume, and nothing becomes due or
    * expires.
    */
-  isHeld = false;
+  isSuspended = false;
   /** Log times of the last restore; 0: there was none. */
   restoredToMs = 0;
   resumedAtMs = 0;
@@ -77,16 +77,16 @@ export class ArchiveState implements StateTable, CommandHandler<typeof ARCHIVE_C
         this.#tables.shift.keepUntil(command.term);
         break;
       case 'resume':
-        if (this.isHeld) this.#resume(entry.logTimeMs);
+        if (this.isSuspended) this.#resume(entry.logTimeMs);
     }
     return { error: 0, results: [] };
   }
 
   /** Other replicas continue the log from this entry. */
-  #continueAt({ index, logTimeMs }: AppliedEntry, isHeld: boolean): void {
+  #continueAt({ index, logTimeMs }: AppliedEntry, isSuspended: boolean): void {
     this.supersededBy = 0;
-    this.isHeld ||= isHeld;
-    if (isHeld) this.restoredToMs = logTimeMs;
+    this.isSuspended ||= isSuspended;
+    if (isSuspended) this.restoredToMs = logTimeMs;
     // A member that still runs is ahead of the log. When it joins again, it continues at the restored offsets.
     for (const group of this.#tables.groups.endMemberships(index)) this.#tables.listener?.onGroupChanged(group);
   }
@@ -99,7 +99,7 @@ export class ArchiveState implements StateTable, CommandHandler<typeof ARCHIVE_C
   }
 
   #resume(logTimeMs: number): void {
-    this.isHeld = false;
+    this.isSuspended = false;
     this.resumedAtMs = logTimeMs;
     // The time since the restored entry does not count as idle.
     for (const name of this.#tables.groups.names()) this.#tables.groups.used(name, logTimeMs);
@@ -119,7 +119,7 @@ export class ArchiveState implements StateTable, CommandHandler<typeof ARCHIVE_C
       this.generation + this.supersededBy === 0 && !this.isDrill ? [] : [this.generation, this.supersededBy];
     return [
       this.historyId,
-      this.isHeld,
+      this.isSuspended,
       this.restoredToMs,
       this.resumedAtMs,
       ...ofSites,
@@ -129,7 +129,7 @@ export class ArchiveState implements StateTable, CommandHandler<typeof ARCHIVE_C
 
   unpack(packed: unknown): void {
     const fields = packed as [number, boolean, number, number, number?, number?, boolean?];
-    [this.historyId, this.isHeld, this.restoredToMs, this.resumedAtMs, this.generation = 0, this.supersededBy = 0] =
+    [this.historyId, this.isSuspended, this.restoredToMs, this.resumedAtMs, this.generation = 0, this.supersededBy = 0] =
       fields;
     this.isDrill = fields[6] ?? false;
   }

@@ -349,11 +349,11 @@ export class RetentionService implements Deadline, Lifecycle {
 
   #limits(): Limits {
     const { replica, state } = this.#context;
-    const { isHeld, resumedAtMs } = state.archive;
+    const { isSuspended, resumedAtMs } = state.archive;
     const retentionMs = state.setting('retentionMs');
 
     // Restored messages may be old, so their consumers get a whole retention period first.
-    const isAgeSuspended = isHeld || (resumedAtMs > 0 && replica.logTimeMs() < resumedAtMs + retentionMs);
+    const isAgeSuspended = isSuspended || (resumedAtMs > 0 && replica.logTimeMs() < resumedAtMs + retentionMs);
     return { retentionMs, retentionBytes: state.setting('retentionBytes'), isAgeSuspended };
   }
 

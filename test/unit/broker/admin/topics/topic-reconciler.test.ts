@@ -447,7 +447,7 @@ describe('topics over several broker groups', () => {
   test('a restored group warns when it takes over the deletion of a topic', async () => {
     const { topics, group, down, vine, pass } = cluster();
     await topics.create('T', wanted);
-    group('c').machine.archive.isHeld = true;
+    group('c').machine.archive.isSuspended = true;
     for (const set of [down, vine.cut]) set.add('b').add('c');
     await topics.delete('T');
     vine.cut.clear();

@@ -1,7 +1,7 @@
 import type { Lifecycle } from '../../lifecycle.ts';
 import type { ArchiveState } from './state.ts';
 
-export const heldCause = (brokerName: string): string =>
+export const suspendedCause = (brokerName: string): string =>
   `broker group ${brokerName} was restored from an archive and is suspended; an operator ends that with \`ledgermq cluster resume\``;
 
 export const supersededCause = (brokerName: string): string =>
@@ -12,16 +12,16 @@ export const supersededCause = (brokerName: string): string =>
  * only when the group resumes. Log time has jumped from the restored entry to the present, so the service would
  * otherwise deliver, roll back or delete everything at once.
  */
-export function restingWhileHeld(archive: ArchiveState, service: Lifecycle): Lifecycle {
+export function restingWhileSuspended(archive: ArchiveState, service: Lifecycle): Lifecycle {
   let isWaiting = false;
 
   return {
     becameReady: (): void => {
-      isWaiting = archive.isHeld;
+      isWaiting = archive.isSuspended;
       if (!isWaiting) service.becameReady?.();
     },
     afterApply: (): void => {
-      if (archive.isHeld) return;
+      if (archive.isSuspended) return;
       if (isWaiting) service.becameReady?.();
       isWaiting = false;
       service.afterApply?.();
