@@ -14,7 +14,7 @@ import { ANY_REQUEST, refusalError } from '../../requests/refusals/causes.ts';
 import type { Session } from '../../requests/session.ts';
 import { DIGEST_WORDS } from '../../sending/dedup/state/digest.ts';
 import { msgIdOf } from '../../sending/dedup/state/indexed-keys.ts';
-import { deliverAtOf, needsHold } from '../../sending/delay/clock-wait.ts';
+import { deliverAtOf, needsForcedTimer } from '../../sending/delay/clock-wait.ts';
 import { pendingTimers } from '../../sending/delay/pending-timers.ts';
 import { WaitingReferences } from '../../sending/delay/waiting-references.ts';
 import { proposeGuarded } from '../../sending/produce/state/guards.ts';
@@ -244,7 +244,7 @@ export class MoveService {
       // The hold before the job keeps it from being delivered. The second command renews the hold, so that a walk which
       // ended before the job was stored cannot end it.
       if (mayBeMisplaced) this.#propose({ type: 'keyMoveHold', topicId: topic.id });
-      if (mayBeMisplaced || mayOvertake || needsHold(context, batch)) this.#propose({ type: 'timerHold' });
+      if (mayBeMisplaced || mayOvertake || needsForcedTimer(context, batch)) this.#propose({ type: 'timerHold' });
       const index = proposeGuarded(context.replica, topic.id, queue.queueId % topic.queues.length, batch);
       if (typeof index === 'string') throw refusalError(context, refusalCode(index), ANY_REQUEST);
       if (mayBeMisplaced) this.#propose({ type: 'keyMoveHold', topicId: topic.id });

@@ -16,7 +16,7 @@ import type { Duplicate, FormerHomes } from '../../rescaling/moves/former-homes.
 import type { PlainCommand } from '../../state/commands.ts';
 import type { ProduceService, RefusedParts } from '../produce/service.ts';
 import type { GuardedOp } from './service.ts';
-import type { HeldKey } from './state/commands.ts';
+import type { TakenKey } from './state/commands.ts';
 
 /** Memory for the sends that wait, of all connections; and what one costs besides its batches. */
 const MAX_WAITING_BYTES = 64 * 1024 * 1024;
@@ -54,7 +54,7 @@ interface Part {
 
 /** A taken key that a new message may have if the group has finished the old one. */
 interface Claim {
-  readonly key: HeldKey;
+  readonly key: TakenKey;
   readonly group: string;
 }
 
@@ -191,7 +191,7 @@ export class UniqueSends {
     for (let i = 0; i < Math.min(batchCount(batch, 0), MAX_DEDUP_BATCH_MESSAGES); i++) {
       const bytes = dedupKeyOf(batch, i);
       const group = dedupGroupOf(batch, i);
-      const key = bytes && state.dedupKeys.held(topic.id, bytes, replica.logTimeMs());
+      const key = bytes && state.dedupKeys.taken(topic.id, bytes, replica.logTimeMs());
       if (key !== null && group !== null && dedupUntilOf(batch, i) === null) claims.push({ key, group });
     }
     return claims;
@@ -213,7 +213,7 @@ export class UniqueSends {
 
   async #lookUpAndPropose(session: Session, send: Send, parts: readonly Part[]): Promise<void> {
     const { moves } = this.#context.state;
-    const keys: HeldKey[] = [];
+    const keys: TakenKey[] = [];
     const holders: Duplicate[] = [];
     const refused = new Map<number, LedgerError>();
     const lookUp = async (part: Part): Promise<void> => {

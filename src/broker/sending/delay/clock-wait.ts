@@ -57,7 +57,7 @@ export function timeOfDayOf(batch: Uint8Array): number {
  * Whether a batch that is appended now could be due by its entry's log time, although the clocks have not reached its
  * time.
  */
-export function needsHold(context: BrokerContext, batch: Uint8Array): boolean {
+export function needsForcedTimer(context: BrokerContext, batch: Uint8Array): boolean {
   const deliverAtMs = deliverAtOf(batch);
   if (deliverAtMs === 0) return false;
   const aheadMs = logTimeAheadMs(context);

@@ -29,7 +29,7 @@ const LOOK_MS = 5;
 /**
  * Which due timers the holds of their topics postpone, as the leader has decided when it had applied the entry `asOf`.
  */
-interface Held {
+interface HeldTimers {
   readonly asOf: number;
   readonly postponed: readonly (Postponement | undefined)[];
 }
@@ -150,7 +150,7 @@ export class LevelDelivery implements ProposalSource {
    * The number of leading references that may be proposed now. While a hold is about to end, the level stops before a
    * message that the hold would postpone, because a further postponement would keep the hold from ending.
    */
-  #countBeforePause(references: readonly DeliveryReference[], held: Held | null): number {
+  #countBeforePause(references: readonly DeliveryReference[], held: HeldTimers | null): number {
     if (held === null) return references.length;
 
     const { replica, state } = this.#context;
@@ -160,7 +160,7 @@ export class LevelDelivery implements ProposalSource {
     return first < 0 ? references.length : first;
   }
 
-  async #heldOf(references: readonly DeliveryReference[]): Promise<Held> {
+  async #heldOf(references: readonly DeliveryReference[]): Promise<HeldTimers> {
     const asOf = this.#context.state.appliedIndex;
     return { asOf, postponed: await heldPostponements(this.#context, this.#references, references) };
   }
@@ -200,7 +200,7 @@ export class LevelDelivery implements ProposalSource {
     read: UnitBatch,
     found: readonly WaitingUnit[],
     all: readonly DeliveryReference[],
-    held: Held | null,
+    held: HeldTimers | null,
   ): void {
     const { state, metrics, replica } = this.#context;
     const postponed = held?.postponed ?? [];

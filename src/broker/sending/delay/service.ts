@@ -99,7 +99,7 @@ export class DelayService {
       const timerMs = Math.max(dueMs, logTimeMs + 1);
       if (wheel.isMoved(timerMs, position)) return null;
       if (wheel.isPending(timerMs, position))
-        return (await holds(wheel.known(bucketOf(timerMs)), position))
+        return (await hasUnitAt(wheel.known(bucketOf(timerMs)), position))
           ? { level: 0, dueMs: timerMs, timerPosition: position }
           : null;
       // It may have been postponed.
@@ -109,7 +109,7 @@ export class DelayService {
     const likely = levels.clamp(delay);
     const others = Array.from({ length: levels.count }, (_, i) => i + 1).filter((level) => level !== likely);
     for (const level of [likely, ...others]) {
-      if (!levels.isPending(level, position) || !(await holds(levels.known(level), position))) continue;
+      if (!levels.isPending(level, position) || !(await hasUnitAt(levels.known(level), position))) continue;
       return { level, dueMs: logTimeMs + levels.waitMs(level), timerPosition: position };
     }
     return (await this.#waitingTimerAt(position)) ?? this.#heldPlaceOf(entry);
@@ -399,7 +399,7 @@ function referenceTo(entry: Uint8Array, messageIndex: number): DeliveryReference
   };
 }
 
-async function holds(queue: QueueState | undefined, position: number): Promise<boolean> {
+async function hasUnitAt(queue: QueueState | undefined, position: number): Promise<boolean> {
   return queue !== undefined && (await baseOffsetOf(queue, position)) !== null;
 }
 

@@ -33,7 +33,7 @@ import { sendCause } from '../../requests/refusals/send-cause.ts';
 import type { Session } from '../../requests/session.ts';
 import { encodeCommand } from '../../state/commands.ts';
 import { type GuardedOp, guardedRefusal, guardedSendCause, holdersOf, replacementOf } from '../dedup/service.ts';
-import { needsHold, pendingStepError } from '../delay/clock-wait.ts';
+import { needsForcedTimer, pendingStepError } from '../delay/clock-wait.ts';
 import { dueOf } from '../delay/state/timers.ts';
 import { halfRefusal } from '../transactions/state/half-batch.ts';
 import { type PendingPart, PendingSends, SendGather, type SendReports } from './pending-sends.ts';
@@ -41,7 +41,7 @@ import { RouteCheck } from './route-check.ts';
 import { UncommittedSequences } from './uncommitted-sequences.ts';
 import { UnversionedSenders } from './unversioned-senders.ts';
 
-const HOLD = encodeCommand({ type: 'timerHold' });
+const FORCE_TIMER = encodeCommand({ type: 'timerHold' });
 const NO_OFFSET = -1;
 
 export type RefusedParts = ReadonlyMap<number, LedgerError>;
@@ -322,7 +322,7 @@ export class ProduceService implements Lifecycle {
 
   /**
    * Proposes the commands that say how a batch is applied: its jobs replace others, or it must not be delivered before
-   * the clocks have reached its time. That hold must be the last entry before the batch.
+   * the clocks have reached its time. That command must be the last entry before the batch.
    * @returns why that is not possible
    */
   #proposeBefore(batch: Uint8Array, guarded: GuardedOp | null): ErrorCode | null {
@@ -330,7 +330,7 @@ export class ProduceService implements Lifecycle {
       const refusal = this.#proposeCommand(encodeCommand(replacementOf(batch)));
       if (refusal !== null) return refusal;
     }
-    return needsHold(this.#context, batch) ? this.#proposeCommand(HOLD) : null;
+    return needsForcedTimer(this.#context, batch) ? this.#proposeCommand(FORCE_TIMER) : null;
   }
 
   #proposeCommand(command: Uint8Array): ErrorCode | null {

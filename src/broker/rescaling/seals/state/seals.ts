@@ -155,7 +155,7 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     return resultOf(null);
   }
 
-  get #holdsAllGroups(): boolean {
+  get #stopsAllGroups(): boolean {
     return this.#tables.featureLevel >= LevelOf.lenientWaits;
   }
 
@@ -167,7 +167,7 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     if (topic === undefined || topic.internal) return 'TOPIC_NOT_FOUND';
     if (topic.incarnation !== incarnation || topic.version !== version) return 'TOPIC_CONFLICT';
 
-    const lasting = this.of(topic.id).filter((seal) => !(seal.isLenient && this.#holdsAllGroups));
+    const lasting = this.of(topic.id).filter((seal) => !(seal.isLenient && this.#stopsAllGroups));
     if (lasting.length >= StateLimits.maxSealsPerTopic) return 'TOO_MANY';
 
     // Either of two competing commands may write the next record, which gets the purpose of the last seal. So a second
@@ -175,7 +175,7 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     const [, , sealedFor = purpose, , wasLenient = true] = this.#sealing.get(topic.id) ?? [];
     if (sealedFor !== purpose && this.#tables.featureLevel >= LevelOf.soleSealPurpose) return 'TOPIC_CONFLICT';
 
-    const staysLenient = isLenient && (wasLenient || !this.#holdsAllGroups);
+    const staysLenient = isLenient && (wasLenient || !this.#stopsAllGroups);
     this.#sealing.set(topic.id, [version, keyLayoutOf(topic.placement), purpose, logTimeMs, staysLenient]);
     return null;
   }
@@ -238,14 +238,14 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     const peers = placement.flatMap((place) => (place.brokerName === brokerName ? [] : place.brokerName));
     const waits = (group: GroupState): boolean => {
       if (!consumes(group, topic)) return false;
-      return !isLenient || this.#holdsAllGroups || controls.of(group.name)?.settings.order === 'key';
+      return !isLenient || this.#stopsAllGroups || controls.of(group.name)?.settings.order === 'key';
     };
     const waitingGroups = groups.consumersOf(topic).filter(waits);
     const waiting = new Set(waitingGroups.map(({ name }) => name));
 
     const seal: Seal = { topicId, version, purpose, isLenient, isOpen, ends, peers, waiting, ...leadersMemory() };
     this.#set(topicId, [...this.of(topicId), seal]);
-    if (this.#holdsAllGroups) this.#dropSurplus(topicId);
+    if (this.#stopsAllGroups) this.#dropSurplus(topicId);
     return true;
   }
 

@@ -2,11 +2,11 @@ import { LevelOf } from '../../../admin/settings/state/feature-level.ts';
 import { command, field, number } from '../../../state/command.ts';
 
 /** A key, as the four words of its digest, and the message that has taken it. */
-export type HeldKey = readonly [topicId: number, digest: readonly number[], msgId: string];
+export type TakenKey = readonly [topicId: number, digest: readonly number[], msgId: string];
 
 export const DEDUP_COMMANDS = {
   /** Frees keys before their windows end. A key that another message has taken since the proposal stays. */
-  dedupRelease: command(164, LevelOf.dedupUntilFinishedBy, { keys: field<readonly HeldKey[]>() }),
+  dedupRelease: command(164, LevelOf.dedupUntilFinishedBy, { keys: field<readonly TakenKey[]>() }),
   /** Takes over keys from another broker group, except those that are taken here. */
   dedupAdopt: command(247, LevelOf.queueMoves, {
     topicId: number,

@@ -19,7 +19,7 @@ import type { CommandOf } from '../../../state/commands.ts';
 import { CapturedTable } from '../../../state/packed-writer.ts';
 import { type CommandHandler, type CommandResult, type LargeStateTable, resultOf } from '../../../state/state-table.ts';
 import type { BatchGuard, GuardedBatch, GuardVerdict } from '../../produce/state/guards.ts';
-import type { DEDUP_COMMANDS, HeldKey } from './commands.ts';
+import type { DEDUP_COMMANDS, TakenKey } from './commands.ts';
 import { DIGEST_WORDS, digestOf, ID_BYTES, idBytes, idOf, idText, isRepeated } from './digest.ts';
 import { KeyTable, NO_ROW } from './key-table.ts';
 
@@ -159,7 +159,7 @@ export class DedupKeys implements LargeStateTable, BatchGuard, CommandHandler<ty
   }
 
   /** Like find(), in the form that a release needs. */
-  held(topicId: number, key: Uint8Array, nowMs: number): HeldKey | null {
+  taken(topicId: number, key: Uint8Array, nowMs: number): TakenKey | null {
     const table = this.#topics.get(topicId)?.table;
     const digest = digestOf(key);
     const row = table?.find(digest, nowMs) ?? NO_ROW;

@@ -56,7 +56,7 @@ export class TimerWheel {
    * Index of the entry after the last `timerHold` command; 0 if there was none. A batch in that entry gets a timer even
    * if its time of day is over by log time (../clock-wait.ts).
    */
-  heldIndex = 0;
+  forcedTimerIndex = 0;
 
   constructor(topics: Topics) {
     this.#topics = topics;
@@ -70,7 +70,7 @@ export class TimerWheel {
     this.#pending = 0;
     this.addedIndex = 0;
     this.joinedRetries = 0;
-    this.heldIndex = 0;
+    this.forcedTimerIndex = 0;
   }
 
   pack(): unknown {
@@ -79,13 +79,13 @@ export class TimerWheel {
       return movedPosition > 0 ? [number, queueId, pending, movedPosition] : [number, queueId, pending];
     });
     // Zeros at the end are left out, which gives the forms of the feature levels that lack these numbers.
-    const later = [this.joinedRetries, this.heldIndex];
+    const later = [this.joinedRetries, this.forcedTimerIndex];
     while (later.at(-1) === 0) later.pop();
     return [this.cursor.dueMs, this.cursor.position, this.addedIndex, buckets, ...later];
   }
 
   unpack(packed: unknown): void {
-    const [dueMs, position, addedIndex, buckets, joinedRetries = 0, heldIndex = 0] = packed as [
+    const [dueMs, position, addedIndex, buckets, joinedRetries = 0, forcedTimerIndex = 0] = packed as [
       number,
       number,
       number,
@@ -96,7 +96,7 @@ export class TimerWheel {
     this.cursor = { dueMs, position };
     this.addedIndex = addedIndex;
     this.joinedRetries = joinedRetries;
-    this.heldIndex = heldIndex;
+    this.forcedTimerIndex = forcedTimerIndex;
 
     const taken = new Set<number>();
     for (const [number, queueId, pending, movedPosition = 0] of buckets) {

@@ -226,7 +226,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
 
   /** Whether a batch is due already when it is stored. Then it is not delayed at all. */
   isDue(flag: number, entry: AppliedEntry): boolean {
-    if (flag === BatchFlag.deliverAt && entry.index === this.wheel.heldIndex) return false;
+    if (flag === BatchFlag.deliverAt && entry.index === this.wheel.forcedTimerIndex) return false;
     return dueOf(flag, batchDelay(entry.body, 0), entry.logTimeMs) <= entry.logTimeMs;
   }
 
@@ -352,7 +352,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
       case 'timersPostpone':
         return this.#timersDue(command, command.waitsMs, entry, placed);
       case 'timerHold':
-        this.wheel.heldIndex = entry.index + 1;
+        this.wheel.forcedTimerIndex = entry.index + 1;
         return done;
       case 'delayLevelCarry':
       case 'delayLevelSlice':

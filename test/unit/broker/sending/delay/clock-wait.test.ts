@@ -97,13 +97,16 @@ describe('while log time is ahead of the clocks', () => {
     expect([group.delivered(), group.delivered(1)]).toEqual([3, 0]);
   });
 
-  test('a hold is in the snapshot that is taken between it and its batch', () => {
+  test('a forced timer is in the snapshot that is taken between its command and its batch', () => {
     const group = new Clocks();
     group.command({ type: 'timerHold' });
     const { machine } = group.broker;
-    const { heldIndex } = machine.timers.wheel;
+    const { forcedTimerIndex } = machine.timers.wheel;
     machine.restore(machine.snapshot());
-    expect([heldIndex, machine.timers.wheel.heldIndex]).toEqual([machine.appliedIndex + 1, heldIndex]);
+    expect([forcedTimerIndex, machine.timers.wheel.forcedTimerIndex]).toEqual([
+      machine.appliedIndex + 1,
+      forcedTimerIndex,
+    ]);
   });
 
   test('messages of a batch are cancelled before and after it is postponed', async () => {
