@@ -10,7 +10,7 @@ import { troubleCause } from '../texts/health-texts.ts';
 import { hasStoppedKeys } from '../texts/key-texts.ts';
 import { blockedKeysCause } from './blocked-keys.ts';
 import { busyKeyCause, heldKeysCause } from './busiest-keys.ts';
-import { blockingQueue, hotQueue, type KeyHold, known, likelyCause, type Symptoms } from './cause.ts';
+import { blockingQueue, hotQueue, type KeyObstacle, known, likelyCause, type Symptoms } from './cause.ts';
 import { withCrashes } from './crash-cause.ts';
 import type { Cause } from './findings.ts';
 import { withHandover } from './handover-cause.ts';
@@ -105,7 +105,15 @@ function firstCause(
   // A skip or a removal lowers the lag of a stalled group, which is no progress.
   const figures = isStalled ? { ...symptoms, trend: null, pace: null } : { ...symptoms, pace: paceOfCause(facts) };
   const idleMs = backlogs.idleMs(symptoms.group);
-  const likely = likelyCause({ ...figures, isStalled, keyHold: keyHoldOf(facts), blocked, suspects, keys, idleMs });
+  const likely = likelyCause({
+    ...figures,
+    isStalled,
+    keyObstacle: keyObstacleOf(facts),
+    blocked,
+    suspects,
+    keys,
+    idleMs,
+  });
   if (likely !== null) return likely;
 
   return queue?.trouble ? known(troubleCause(queue.trouble)) : null;
@@ -138,9 +146,10 @@ function absenceText({ symptoms, details, controls, failed }: GroupFacts): strin
   return `Not known: broker group ${silent.brokerName} did not answer in time.`;
 }
 
-function keyHoldOf({ symptoms, controls, busiestKeys }: GroupFacts): KeyHold | null {
-  const holds = new Set(busiestKeys.flatMap(({ keys }) => keys.map(({ heldBy }) => heldBy)));
-  if (holds.has('rate') || holds.has('concurrency') || holds.has('backOff') || holds.has('pause')) return 'limits';
+function keyObstacleOf({ symptoms, controls, busiestKeys }: GroupFacts): KeyObstacle | null {
+  const reasons = new Set(busiestKeys.flatMap(({ keys }) => keys.map(({ heldBy }) => heldBy)));
+  if (reasons.has('rate') || reasons.has('concurrency') || reasons.has('backOff') || reasons.has('pause'))
+    return 'limits';
 
   const hasOrderedWorker = symptoms.pop?.consumers.some(({ isOrdered }) => isOrdered) === true;
   return controls?.settings.order !== undefined || hasOrderedWorker ? 'order' : null;

@@ -93,7 +93,7 @@ export const troubleCause = (trouble: QueueTrouble): string =>
   );
 
 /** The leaders report `keyLimit` also for a key that is paused or rests. */
-const HOLDS = { pause: 'Paused', limit: 'At its limit', keyLimit: 'A key is held back' } as const;
+const WAIT_REASONS = { pause: 'Paused', limit: 'At its limit', keyLimit: 'A key is held back' } as const;
 
 /** A few words. @param isPartial a broker group did not answer */
 export function healthText(queue: QueueRow, isPartial: boolean): string {
@@ -103,7 +103,7 @@ export function healthText(queue: QueueRow, isPartial: boolean): string {
   if (crashes !== undefined && heldBy !== 'pause') return 'Workers die';
   if (hasNewDeadLetters && heldBy !== 'pause') return 'New dead letters';
   if (queue.isQuietAfterDeaths && heldBy !== 'pause') return 'Has dead letters';
-  if (heldBy !== null) return HOLDS[heldBy];
+  if (heldBy !== null) return WAIT_REASONS[heldBy];
   return dependent > 0 ? 'Waits for other jobs' : 'Healthy';
 }
 

@@ -18,16 +18,16 @@ export function hasStoppedKeys({ busiestKeys = [], lag }: Pick<GroupPage, 'busie
 }
 
 /** What holds a key back: its name in a table, and a sentence about the key. */
-interface Hold {
+interface WaitReason {
   readonly name: string;
   readonly cause: string;
 }
 
-export function holdOf({ heldBy, arePostponed }: BusyKey): Hold | null {
-  return heldBy === null ? null : HOLDS[arePostponed === true ? 'postponed' : heldBy];
+export function waitReasonOf({ heldBy, arePostponed }: BusyKey): WaitReason | null {
+  return heldBy === null ? null : WAIT_REASONS[arePostponed === true ? 'postponed' : heldBy];
 }
 
-const HOLDS: Readonly<Record<NonNullable<BusyKey['heldBy']> | 'postponed', Hold>> = {
+const WAIT_REASONS: Readonly<Record<NonNullable<BusyKey['heldBy']> | 'postponed', WaitReason>> = {
   pause: { name: 'its pause', cause: 'It is paused; `ledgermq group resume` with `--ordering-key` ends that.' },
   concurrency: {
     name: 'concurrency',

@@ -8,7 +8,7 @@ import type { PendingCommands } from '../../requests/proposals/pending-commands.
 import type { Session } from '../../requests/session.ts';
 import type { GroupState } from '../../streams/groups/state/groups.ts';
 import { type HealthSources, isStream, judgedTopicsOf, readQueue, type Sample } from './reading.ts';
-import { isProgressing, possibleHoldOf } from './rule.ts';
+import { isProgressing, possibleRestrictionOf } from './rule.ts';
 import { queueKeyOf } from './state.ts';
 import { lastKnownTrouble } from './verdict.ts';
 import { HealthWatch, type WatchedQueue } from './watch.ts';
@@ -88,7 +88,11 @@ export class HealthService {
       ...(crashes !== undefined && { crashes }),
       workers: now.consumers,
       ...(heldBy !== undefined && { heldBy }),
-      ...reportOf(watched, lastKnownTrouble(row, possibleHoldOf(now), Math.floor(replica.logTimeMs())), namesWorker),
+      ...reportOf(
+        watched,
+        lastKnownTrouble(row, possibleRestrictionOf(now), Math.floor(replica.logTimeMs())),
+        namesWorker,
+      ),
     };
   }
 }
@@ -110,9 +114,9 @@ function reportOf(
   lastKnown: QueueHealth['trouble'],
   namesWorker: boolean,
 ): Pick<QueueHealth, 'isJudged' | 'trouble' | 'finished' | 'failed'> {
-  const { samples = [], trouble: found, fault, hold } = watched ?? {};
+  const { samples = [], trouble: found, fault, restriction } = watched ?? {};
   // A new leader needs some steps to confirm a suspicion, or what it has inherited.
-  const isJudged = found !== undefined || (fault === null && hold === null) || samples.length > 2;
+  const isJudged = found !== undefined || (fault === null && restriction === null) || samples.length > 2;
   const trouble = isJudged ? found : lastKnown;
   const stepsOf = (counter: 'finished' | 'failed'): number[] =>
     samples.slice(1).map((sample, before) => sample[counter] - (samples[before] as Sample)[counter]);

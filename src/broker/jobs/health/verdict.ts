@@ -2,7 +2,7 @@
 
 import type { Trouble } from '../../../protocol/operations/job-health.ts';
 import type { TroubleRow } from './commands.ts';
-import { HELD_MS } from './rule.ts';
+import { RESTRICTED_MS } from './rule.ts';
 
 /**
  * A finding that has lasted this long survives a lull, and a change of leader. Healthy queues have only shorter
@@ -25,7 +25,7 @@ interface Span {
 export interface Verdict {
   readonly fault: Span | null;
   /** It has a time of its own, so that half an hour at a limit does not make the next brief fault a long one. */
-  readonly hold: Span | null;
+  readonly restriction: Span | null;
   /** Set from the second reading on that finds it. */
   readonly trouble: { readonly kind: Trouble; readonly forMs: number } | undefined;
 }
@@ -35,52 +35,58 @@ export function inheritedVerdict(row: TroubleRow | undefined): Verdict {
   const [, , kind = '', sinceMs = 0, heldSinceMs = 0] = row ?? [];
   return {
     fault: kind === '' ? null : { kind, sinceMs, spareSteps: TAKEOVER_STEPS },
-    hold: heldSinceMs === 0 ? null : { kind: 'limited', sinceMs: heldSinceMs, spareSteps: TAKEOVER_STEPS },
+    restriction: heldSinceMs === 0 ? null : { kind: 'limited', sinceMs: heldSinceMs, spareSteps: TAKEOVER_STEPS },
     trouble: undefined,
   };
 }
 
 /**
  * The trouble as it would be now, if nothing has changed since its row was written.
- * @param hold the result of possibleHoldOf(). A row outlasts its hold by some readings, and does not store its kind
+ * @param restriction the result of possibleRestrictionOf(). A row outlasts its restriction by some readings, and does not
+ * store its kind
  */
-export function lastKnownTrouble(row: TroubleRow | undefined, hold: Trouble | null, nowMs: number): Verdict['trouble'] {
+export function lastKnownTrouble(
+  row: TroubleRow | undefined,
+  restriction: Trouble | null,
+  nowMs: number,
+): Verdict['trouble'] {
   const before = inheritedVerdict(row);
-  const found = { fault: before.fault?.kind ?? null, hold: before.hold && hold };
+  const found = { fault: before.fault?.kind ?? null, restriction: before.restriction && restriction };
   return nextVerdict(before, found, nowMs).trouble;
 }
 
 /** @returns null if the next leader needs to know nothing */
 export function rowOf(topicId: number, group: string, verdict: Verdict, nowMs: number): TroubleRow | null {
   const fault = ifLasting(verdict.fault, nowMs);
-  const hold = ifLasting(verdict.hold, nowMs);
-  if (fault === null && hold === null) return null;
+  const restriction = ifLasting(verdict.restriction, nowMs);
+  if (fault === null && restriction === null) return null;
 
-  return [topicId, group, fault?.kind ?? '', fault?.sinceMs ?? 0, hold?.sinceMs ?? 0];
+  return [topicId, group, fault?.kind ?? '', fault?.sinceMs ?? 0, restriction?.sinceMs ?? 0];
 }
 
 function ifLasting(span: Span | null, nowMs: number): Span | null {
   return span !== null && nowMs - span.sinceMs >= LASTING_MS ? span : null;
 }
 
-/** @param found the results of faultOf() and holdOf() */
+/** @param found the results of faultOf() and restrictionOf() */
 export function nextVerdict(
   before: Verdict,
-  found: Readonly<Record<'fault' | 'hold', Trouble | null>>,
+  found: Readonly<Record<'fault' | 'restriction', Trouble | null>>,
   nowMs: number,
 ): Verdict {
   const fault = continued(before.fault, found.fault, nowMs);
-  const hold = continued(before.hold, found.hold, nowMs);
+  const restriction = continued(before.restriction, found.restriction, nowMs);
 
   const shown: Span[] = [];
   if (fault !== null && found.fault !== null && before.fault !== null) shown.push(fault);
-  if (hold !== null && found.hold !== null && nowMs - hold.sinceMs >= HELD_MS) shown.push(hold);
+  if (restriction !== null && found.restriction !== null && nowMs - restriction.sinceMs >= RESTRICTED_MS)
+    shown.push(restriction);
 
   const [first] = shown;
-  if (first === undefined) return { fault, hold, trouble: undefined };
+  if (first === undefined) return { fault, restriction, trouble: undefined };
 
   const forMs = Math.max(0, ...shown.map(({ sinceMs }) => nowMs - sinceMs));
-  return { fault, hold, trouble: { kind: first.kind, forMs } };
+  return { fault, restriction, trouble: { kind: first.kind, forMs } };
 }
 
 function continued(span: Span | null, kind: Trouble | null, nowMs: number): Span | null {

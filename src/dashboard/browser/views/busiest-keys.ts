@@ -4,7 +4,7 @@ import { counted } from '../../../base/counted.ts';
 import type { BusyKey } from '../../../client/admin/group-controls-types.ts';
 import type { TopicKeys } from '../../api/groups.ts';
 import { formatCount, formatDuration } from '../../texts/format.ts';
-import { holdOf, keyText } from '../../texts/key-texts.ts';
+import { keyText, waitReasonOf } from '../../texts/key-texts.ts';
 import { Link, Name, Panel } from '../elements.ts';
 import { type Column, Table } from '../list.ts';
 import type { ViewProps } from '../view.ts';
@@ -17,7 +17,7 @@ const COLUMNS: readonly Column<BusyKey>[] = [
   { id: 'inProgress', title: 'In progress', isNumber: true, cell: ({ inProgress }) => formatCount(inProgress) },
   { id: 'retrying', title: 'Retrying', isNumber: true, cell: ({ retrying }) => formatCount(retrying) },
   { id: 'oldest', title: 'Oldest job', isNumber: true, cell: ({ oldestAgeMs }) => formatDuration(oldestAgeMs) },
-  { id: 'heldBy', title: 'Held by', cell: (key) => holdOf(key)?.name ?? 'nothing' },
+  { id: 'heldBy', title: 'Held by', cell: (key) => waitReasonOf(key)?.name ?? 'nothing' },
 ];
 
 /** A key links to its oldest job. */

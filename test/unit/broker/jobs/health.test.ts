@@ -202,7 +202,7 @@ test('jobs in a pause without an end are in trouble after half an hour, whoever 
   expect(await queue.during(MINUTE, () => queue.fill(1))).toEqual([]);
 });
 
-test('before its first reading, a new leader reports only a hold that the queue can still have', async () => {
+test('before its first reading, a new leader reports only a restriction that the queue can still have', async () => {
   const queue = new Queue();
   const reported = async () => (await queue.report())?.trouble?.kind;
   queue.ask(queue.session(), Op.groupPause, { group: 'g', forMs: 0 });
