@@ -58,7 +58,7 @@ async function run(
   const { RESTORED_LEVEL, restoreReplica } = await import('../../archive/restore/restore.ts');
   const { findSource } = await import('../../archive/restore/source.ts');
   const { nodeIo } = await import('../../io/node/io.ts');
-  const { holdDirectory } = await import('../process/directory-hold.ts');
+  const { lockDataDirectory } = await import('../process/data-directory-lock.ts');
   const { config } = configuration(context, flags);
   const { clusterId, brokerName, replicaId, dataDir, archiveUrl, archiveEndpoint, archiveRegion } = config;
   if ((from ?? archiveUrl) === '') throw usageError('give the archive with --from, or as the setting archiveUrl');
@@ -80,7 +80,7 @@ async function run(
   if (isDrill) note(context, DRILL);
   if (!keepOffsets) note(context, SHIFTED);
   if (replace) note(context, DELETED_AGAIN);
-  using _directory = await holdDirectory(dataDir);
+  using _directory = await lockDataDirectory(dataDir);
   const progress = new Progress(context, 2_000);
   const onProgress = (doneBytes: number, totalBytes: number): void =>
     progress.tick(() => `${grouped(doneBytes)} of ${grouped(totalBytes)} bytes of log`);

@@ -43,7 +43,7 @@ async function run(context: Context, flags: BrokerFlags): Promise<void> {
   const { endProcess } = await import('../../io/node/line-output.ts');
   const { startServer } = await import('../../server/start-server.ts');
   const { Retired } = await import('../../server/start/standby.ts');
-  const { holdDirectory } = await import('../process/directory-hold.ts');
+  const { lockDataDirectory } = await import('../process/data-directory-lock.ts');
   const { stopSignal } = await import('../process/signals.ts');
   const { directoryLost } = await import('../../server/process/directory-watch.ts');
   const { explainStart } = await import('../../server/process/start-failure.ts');
@@ -52,7 +52,7 @@ async function run(context: Context, flags: BrokerFlags): Promise<void> {
   };
   context.outlivesReader = true;
   context.neverWaits = true;
-  await holdDirectory(config.dataDir, FORMER_PROCESS_MS).catch(refused);
+  await lockDataDirectory(config.dataDir, FORMER_PROCESS_MS).catch(refused);
   const stopAsked = Promise.race([stopSignal(Exit.failed), ...(flags.stopWithStdin ? [endOf(context.stdin)] : [])]);
   const lost = directoryLost(config.dataDir);
   for (;;) {

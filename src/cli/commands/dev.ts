@@ -49,7 +49,7 @@ async function dev(context: Context, options: DevOptions): Promise<void> {
   const { endProcess } = await import('../../io/node/line-output.ts');
   const { onStopSignal } = await import('../process/signals.ts');
   const { npmEnded } = await import('../process/npm-end.ts');
-  const { holdDirectory } = await import('../process/directory-hold.ts');
+  const { lockDataDirectory } = await import('../process/data-directory-lock.ts');
   const formed = formedReplicas(options.dir);
   if (formed !== null && formed !== options.replicas) {
     const count = counted(formed, 'replica');
@@ -57,7 +57,7 @@ async function dev(context: Context, options: DevOptions): Promise<void> {
       `${options.dir} has the data of a broker group with ${count}: use --replicas ${formed}, or another --dir`,
     );
   }
-  await holdDirectory(resolve(options.dir));
+  await lockDataDirectory(resolve(options.dir));
   context.outlivesReader = true;
   context.neverWaits = true;
   let cluster: LocalCluster | null = null;

@@ -26,7 +26,7 @@ export function registerRecover(raft: Command, context: Context): void {
 
 async function recover(context: Context, flags: RecoverFlags): Promise<void> {
   const { NodeDisk } = await import('../../io/node/disk.ts');
-  const { holdDirectory } = await import('../process/directory-hold.ts');
+  const { lockDataDirectory } = await import('../process/data-directory-lock.ts');
   const { writeRecoverNote } = await import('../../replica/membership/forced-recovery.ts');
   const disk = new NodeDisk();
   if (!(await disk.exists(`${flags.dataDir}/meta.json`))) {
@@ -35,7 +35,7 @@ async function recover(context: Context, flags: RecoverFlags): Promise<void> {
     return;
   }
   // A running replica would read the note only at its next start, perhaps long after the majority has returned.
-  using _ = await holdDirectory(flags.dataDir);
+  using _ = await lockDataDirectory(flags.dataDir);
   await writeRecoverNote(disk, flags.dataDir, {
     reason: flags.reason,
     ...(flags.keepOffsets && { keepsOffsets: true }),

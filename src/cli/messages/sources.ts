@@ -14,7 +14,7 @@ import type { SourceFlags } from '../input/source-flags.ts';
 import { typedPath } from '../input/typed-path.ts';
 import { noteFailure } from '../output/failure.ts';
 import { grouped, note, Progress } from '../output/output.ts';
-import { holdDirectory } from '../process/directory-hold.ts';
+import { lockDataDirectory } from '../process/data-directory-lock.ts';
 
 /** The logs of a directory or an archive, one for each broker group, by name. */
 export interface Sources extends Disposable {
@@ -96,15 +96,15 @@ function oneForEachGroup(histories: readonly History[], named: readonly string[]
 
 /** Locks the directory, so that no replica changes it meanwhile. A copy that cannot be written has no replica. */
 async function openDirectory(directory: string, flags: SourceFlags): Promise<Sources> {
-  const hold = canWrite(join(directory, LOCK_NAME)) ? await holdDirectory(directory) : null;
+  const lock = canWrite(join(directory, LOCK_NAME)) ? await lockDataDirectory(directory) : null;
   try {
     return {
       all: [await DirectorySource.open(new NodeDisk(), directory, flags.brokerGroup)],
       missingGroups: [],
-      [Symbol.dispose]: () => hold?.[Symbol.dispose](),
+      [Symbol.dispose]: () => lock?.[Symbol.dispose](),
     };
   } catch (error) {
-    hold?.[Symbol.dispose]();
+    lock?.[Symbol.dispose]();
     throw error;
   }
 }

@@ -29,8 +29,8 @@ export async function lockDirectory(path: string, name: string, waitMs: number):
   makeDirectory(path);
   const endMs = performance.now() + waitMs;
   for (;;) {
-    const hold = lock(join(path, name));
-    if (hold !== null) return hold;
+    const taken = lock(join(path, name));
+    if (taken !== null) return taken;
     if (performance.now() >= endMs)
       throw new Error(
         `${path} is in use by another ledgermq process; stop that process first, or choose another directory`,

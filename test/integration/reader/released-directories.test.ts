@@ -14,7 +14,7 @@ import {
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import type { MessageLine } from '../../../src/cli/messages/message-line.ts';
-import { holdDirectory } from '../../../src/cli/process/directory-hold.ts';
+import { lockDataDirectory } from '../../../src/cli/process/data-directory-lock.ts';
 import { CompressedWriter } from '../../../src/log/compression/compressed-writer.ts';
 import { encodeSnapshotHeader, snapshotName } from '../../../src/log/metadata/snapshot-format.ts';
 import { COMPRESSED } from '../../../src/log/segments/segment.ts';
@@ -183,7 +183,7 @@ test('the directory of a running replica is refused, and so is one that is no so
   expect((await cli(['log', 'inspect', join(directory, 'typo')])).stderr).toContain('does not exist');
   expect(existsSync(join(directory, 'typo'))).toBe(false);
   writeFileSync(join(directory, 'meta.json'), '');
-  using _ = await holdDirectory(directory);
+  using _ = await lockDataDirectory(directory);
   expect(await cli(['log', 'inspect', directory])).toMatchObject({
     exit: 1,
     stderr: expect.stringContaining('is in use'),

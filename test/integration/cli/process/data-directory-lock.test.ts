@@ -4,21 +4,21 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { holdDirectory } from '../../../../src/cli/process/directory-hold.ts';
+import { lockDataDirectory } from '../../../../src/cli/process/data-directory-lock.ts';
 
-const MODULE = join(import.meta.dirname, '../../../../src/cli/process/directory-hold.ts');
+const MODULE = join(import.meta.dirname, '../../../../src/cli/process/data-directory-lock.ts');
 /**
- * Holds a directory until it is killed. The garbage collector runs first, so a hold without a reference would be lost.
+ * Locks a directory until it is killed. The garbage collector runs first, so a lock without a reference would be lost.
  */
-const HOLDER = `const { holdDirectory } = await import(process.argv[1]);
-  await holdDirectory(process.argv[2]);
+const HOLDER = `const { lockDataDirectory } = await import(process.argv[1]);
+  await lockDataDirectory(process.argv[2]);
   for (let i = 0; i < 3; i++) { await new Promise(setImmediate); gc(); }
   console.log('held');
   setInterval(() => undefined, 1000);`;
 /** A separate network namespace, as each pod has. Also works without root where the system allows it. */
 const OTHER_NETWORK = ['unshare', '--map-root-user', '--net'];
 
-describe('the hold on a directory', () => {
+describe('the lock on a directory', () => {
   let dir: string;
   let holder: ChildProcess | null = null;
   beforeEach(() => {
@@ -47,18 +47,18 @@ describe('the hold on a directory', () => {
 
   test('keeps others out for as long as its process lives, and not longer, however it ends', async () => {
     const first = await startHolder();
-    await expect(holdDirectory(dir)).rejects.toThrow(`${dir} is in use by another ledgermq process`);
+    await expect(lockDataDirectory(dir)).rejects.toThrow(`${dir} is in use by another ledgermq process`);
     first.kill('SIGKILL');
     await once(first, 'exit');
-    using _ = await holdDirectory(dir);
-    await expect(holdDirectory(dir)).rejects.toThrow('is in use');
+    using _ = await lockDataDirectory(dir);
+    await expect(lockDataDirectory(dir)).rejects.toThrow('is in use');
   });
 
   test.skipIf(spawnSync(OTHER_NETWORK[0] as string, [...OTHER_NETWORK.slice(1), 'true']).status !== 0)(
     'keeps out a process of another pod: another network, the same volume',
     async () => {
       await startHolder(...OTHER_NETWORK);
-      await expect(holdDirectory(dir)).rejects.toThrow('is in use');
+      await expect(lockDataDirectory(dir)).rejects.toThrow('is in use');
     },
   );
 });

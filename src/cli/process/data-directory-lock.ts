@@ -6,7 +6,7 @@ import { LOCK_NAME } from '../../log/metadata/meta.ts';
  * Locks a directory as lockDirectory() does. Also sets the umask, so that the group can write the files that this
  * process creates.
  */
-export async function holdDirectory(path: string, waitMs = 0): Promise<Disposable> {
+export async function lockDataDirectory(path: string, waitMs = 0): Promise<Disposable> {
   letGroupWrite();
   return lockDirectory(path, LOCK_NAME, waitMs);
 }
