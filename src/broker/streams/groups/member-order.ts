@@ -14,17 +14,17 @@ const keyOf = ({ group, member }: Member): string => `${group} ${member}`;
  * keep the member in its group.
  */
 export class MemberOrder {
-  readonly #holds = new Map<string, Set<Promise<void>>>();
+  readonly #running = new Map<string, Set<Promise<void>>>();
 
   /** Makes the member's later calls of after() wait. @returns ends that; safe to repeat */
-  hold(member: Member): () => void {
+  begin(member: Member): () => void {
     const key = keyOf(member);
-    const holds = this.#holds.get(key) ?? new Set();
+    const running = this.#running.get(key) ?? new Set();
     const { promise, resolve } = Promise.withResolvers<void>();
-    this.#holds.set(key, holds.add(promise));
+    this.#running.set(key, running.add(promise));
 
     return () => {
-      if (holds.delete(promise) && holds.size === 0) this.#holds.delete(key);
+      if (running.delete(promise) && running.size === 0) this.#running.delete(key);
       resolve();
     };
   }
@@ -34,11 +34,11 @@ export class MemberOrder {
    * it calls `done`.
    */
   after(member: Member, { session, requestId }: Omit<Asking, 'key'>, step: (done: () => void) => void): void {
-    const holds = this.#holds.get(keyOf(member));
-    const earlier = [...(holds ?? [])];
+    const running = this.#running.get(keyOf(member));
+    const earlier = [...(running ?? [])];
     // The step's own hold outlasts these, so later requests need to wait only for that one.
-    holds?.clear();
-    const done = this.hold(member);
+    running?.clear();
+    const done = this.begin(member);
 
     const run = (): void => {
       try {

@@ -103,9 +103,9 @@ export class RetryService {
     }
 
     const joins = request.mayBeLate !== true;
-    const endHold = this.#order.hold(request);
+    const endRequest = this.#order.begin(request);
     this.#store(session, request, key, joins)
-      .finally(endHold)
+      .finally(endRequest)
       .then((outcome) => {
         if (typeof outcome === 'string') refuse(this.#context, session, requestId, outcome, request);
         else this.#respond(session, requestId, request, outcome);
