@@ -95,7 +95,7 @@ export class PopAttempts {
     const { maxMessages } = pop.request;
     reservation.firstOffset = from;
     // Only the read tells where the next take can begin.
-    reservation.holdUpTo(WHOLE_QUEUE);
+    reservation.reserveUpTo(WHOLE_QUEUE);
     const endOffset = Math.min(from + MAX_POP_MESSAGES, endForPop(context.state.seals, queue, pop.request));
     const removed = context.state.pop.removed.countInRow(placeOf(group, queue), from, endOffset - from);
     // Apply acknowledges removed jobs, so they need no read. In takes of the pop's own size, thousands would outlast
@@ -135,7 +135,7 @@ export class PopAttempts {
     const { queue, from, count } = take;
     const messages = queue.countBetween(from, from + count);
     this.#parts.context.observations.filters.read(request, messages, read.raw !== null);
-    reservation.holdUpTo(from + count);
+    reservation.reserveUpTo(from + count);
     return { queue, from, count, read, runnable, filtered: filteredOf(messages, read, runnable) };
   }
 
@@ -208,7 +208,7 @@ export class PopAttempts {
     const maxMessages = room?.messages ?? request.maxMessages;
     const choice = search.retriesAt(source, request, context.replica.logTimeMs(), maxMessages);
 
-    choice.holdIn(room === undefined ? reservation : reserve(source.queue));
+    choice.reserveIn(room === undefined ? reservation : reserve(source.queue));
     return choice;
   }
 
@@ -236,7 +236,7 @@ export class PopAttempts {
   #takeAhead({ pop, reservation, reserve, done }: Attempt, takes: readonly Take[]): void {
     reservation.firstOffset = Number.POSITIVE_INFINITY;
     for (const { queue, from, count } of takes)
-      (queue === reservation.queue ? reservation : reserve(queue)).holdUpTo(from + count);
+      (queue === reservation.queue ? reservation : reserve(queue)).reserveUpTo(from + count);
     const { deliveries, keyed } = this.#parts;
     deliveries.proposeAhead(
       pop,
@@ -261,7 +261,7 @@ export class PopAttempts {
     const left = choice?.offsets.length ?? index?.firstsIn(checkpoint, queue.minOffset) ?? checkpoint.left;
     const count = next.isSpent ? checkpoint.left : Math.min(left, givesSuspect ? 1 : maxMessages);
     if (holder !== undefined) registry.expired(holder, count);
-    reservation.holdCheckpoint(checkpoint, count < left);
+    reservation.reserveCheckpoint(checkpoint, count < left);
     if (next.isSpent || count === 0) {
       const report =
         next.isSpent && next.reason !== undefined ? { reason: next.reason, member: holder?.name ?? '' } : {};
@@ -324,7 +324,7 @@ export class PopAttempts {
     const choice = this.#parts.keyed.choose(source, pop.request, toRead);
     const { length } = choice.offsets;
     reservation.onRelease(() => choice.release());
-    if (!isKeyed(pop.request)) reservation.holdUpTo(WHOLE_QUEUE);
+    if (!isKeyed(pop.request)) reservation.reserveUpTo(WHOLE_QUEUE);
     this.#parts.search.count(source, length);
     if (length === 0) {
       // Not at once: thousands of choices in a row can be empty, and their calls would nest.
@@ -392,7 +392,7 @@ export class PopAttempts {
   #prepare({ pop, source, reservation, done }: Attempt): void {
     const { search } = this.#parts;
     reservation.firstOffset = firstToPrepare(source.queue, this.#popped(source), source.from);
-    reservation.holdUpTo(WHOLE_QUEUE);
+    reservation.reserveUpTo(WHOLE_QUEUE);
     this.#parts.keyed.prepare(source, pop.request).then(() => {
       const hasReady = KeyIndex.of(this.#popped(source))?.hasReady === true;
       if (hasReady) search.stayAt(source);
@@ -404,7 +404,7 @@ export class PopAttempts {
 
   /** Drops the old pop state of a queue that members have consumed since the last pop. */
   #forget({ source, reservation, done }: Attempt): void {
-    reservation.holdUpTo(WHOLE_QUEUE);
+    reservation.reserveUpTo(WHOLE_QUEUE);
     forgetPops(this.#parts.commands, placeOf(source.group, source.queue), (error) =>
       done(error === null ? RETRY : refusal(error)),
     );

@@ -102,9 +102,9 @@ export class RetryChoice implements Choice {
   }
 
   /** Until a read has shown which of them fit into the answer, they hold up lower priorities. */
-  holdIn(reservation: Reservation): void {
+  reserveIn(reservation: Reservation): void {
     this.#reservation = reservation;
-    for (const checkpoint of this.retries) reservation.holdCheckpoint(checkpoint, true);
+    for (const checkpoint of this.retries) reservation.reserveCheckpoint(checkpoint, true);
   }
 
   /** Apply leaves out the jobs whose checkpoints have ended. */
@@ -116,7 +116,7 @@ export class RetryChoice implements Choice {
     const isKept = ({ baseOffset }: Checkpoint): boolean => baseOffset >= from && baseOffset < to;
     const isRead = Number.isFinite(to);
     for (const checkpoint of this.retries) {
-      if (isKept(checkpoint)) this.#reservation?.holdCheckpoint(checkpoint, !isRead);
+      if (isKept(checkpoint)) this.#reservation?.reserveCheckpoint(checkpoint, !isRead);
       else this.#reservation?.dropCheckpoint(checkpoint);
     }
     this.retries = this.retries.filter(isKept);

@@ -7,7 +7,7 @@ import { NO_IDS, type Skipped } from '../state/pop-queue.ts';
 export const WHOLE_QUEUE = Number.POSITIVE_INFINITY;
 
 /** What the open reservations of one group hold. */
-interface Holdings {
+interface Reserved {
   readonly open: Set<Reservation>;
   /** By queueKey(): the last reservation of new messages. The next take begins at its cursor. */
   readonly queues: Map<number, Reservation>;
@@ -24,16 +24,16 @@ export class Reservation {
   readonly queue: QueueState;
   /** Its end cannot free a message before this offset. Infinity: it holds only messages that it is going to deliver. */
   firstOffset = Number.POSITIVE_INFINITY;
-  readonly #holdings: Holdings;
+  readonly #reserved: Reserved;
   readonly #releases: (() => void)[] = [];
   readonly #checkpoints = new Set<number>();
   #cursor: number | undefined;
   #isReleased = false;
 
-  constructor(group: string, queue: QueueState, holdings: Holdings) {
+  constructor(group: string, queue: QueueState, reserved: Reserved) {
     this.group = group;
     this.queue = queue;
-    this.#holdings = holdings;
+    this.#reserved = reserved;
   }
 
   /** undefined: it holds no new messages. */
@@ -42,16 +42,16 @@ export class Reservation {
   }
 
   /** Holds the new messages before `cursor`. Further takes can be proposed behind them at once. */
-  holdUpTo(cursor: number): void {
+  reserveUpTo(cursor: number): void {
     assert(!this.#isReleased, 'a released reservation holds nothing');
     this.#cursor = cursor;
-    this.#holdings.queues.set(keyOf(this.queue), this);
+    this.#reserved.queues.set(keyOf(this.queue), this);
   }
 
   /** @param isSplit some of its messages may stay visible */
-  holdCheckpoint({ id }: Checkpoint, isSplit: boolean): void {
+  reserveCheckpoint({ id }: Checkpoint, isSplit: boolean): void {
     assert(!this.#isReleased, 'a released reservation holds nothing');
-    const { checkpoints } = this.#holdings;
+    const { checkpoints } = this.#reserved;
     const key = keyOf(this.queue);
     const ofQueue = checkpoints.get(key) ?? new Map<number, boolean>();
     checkpoints.set(key, ofQueue.set(id, isSplit));
@@ -59,7 +59,7 @@ export class Reservation {
   }
 
   dropCheckpoint({ id }: Checkpoint): void {
-    if (this.#checkpoints.delete(id)) this.#holdings.checkpoints.get(keyOf(this.queue))?.delete(id);
+    if (this.#checkpoints.delete(id)) this.#reserved.checkpoints.get(keyOf(this.queue))?.delete(id);
   }
 
   /** For something that is held elsewhere, such as a share of a limit. */
@@ -75,7 +75,7 @@ export class Reservation {
   release(isDelivered: boolean): void {
     assert(!this.#isReleased, 'a reservation is released once');
     this.#isReleased = true;
-    const { queues, checkpoints } = this.#holdings;
+    const { queues, checkpoints } = this.#reserved;
     const key = keyOf(this.queue);
     if (this.#cursor !== undefined && (!isDelivered || queues.get(key) === this)) queues.delete(key);
     for (const id of this.#checkpoints) checkpoints.get(key)?.delete(id);
@@ -88,17 +88,17 @@ export class Reservation {
  * memory, and it only saves work: apply fences a second entry for the same messages.
  */
 export class Reservations {
-  readonly #byGroup = new Map<string, Holdings>();
+  readonly #byGroup = new Map<string, Reserved>();
 
   /** @returns a reservation that holds nothing yet. The caller must release it */
   open(group: string, queue: QueueState): Reservation {
-    const holdings = this.#byGroup.get(group) ?? { open: new Set(), queues: new Map(), checkpoints: new Map() };
-    if (holdings.open.size === 0) this.#byGroup.set(group, holdings);
-    const reservation = new Reservation(group, queue, holdings);
-    holdings.open.add(reservation);
+    const reserved = this.#byGroup.get(group) ?? { open: new Set(), queues: new Map(), checkpoints: new Map() };
+    if (reserved.open.size === 0) this.#byGroup.set(group, reserved);
+    const reservation = new Reservation(group, queue, reserved);
+    reserved.open.add(reservation);
     reservation.onRelease(() => {
-      holdings.open.delete(reservation);
-      if (holdings.open.size === 0 && this.#byGroup.get(group) === holdings) this.#byGroup.delete(group);
+      reserved.open.delete(reservation);
+      if (reserved.open.size === 0 && this.#byGroup.get(group) === reserved) this.#byGroup.delete(group);
     });
     return reservation;
   }
