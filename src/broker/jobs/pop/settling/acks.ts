@@ -43,7 +43,7 @@ export interface Acks {
 }
 
 /** The messages [from, to) of a checkpoint. */
-interface Held {
+interface AckedRange {
   readonly queue: PopQueue;
   readonly checkpoint: Checkpoint;
   readonly from: number;
@@ -149,9 +149,9 @@ export class PopAcks {
   }
 
   /** Finds the checkpoints of the ranges, and counts the messages for their consumers and their group. */
-  #held({ group, ranges }: Acks, topicId: number): Held[] {
+  #held({ group, ranges }: Acks, topicId: number): AckedRange[] {
     const { context, registry } = this.#parts;
-    const held: Held[] = [];
+    const held: AckedRange[] = [];
     for (const [queueId, id, offset, count, isSkipped] of ranges) {
       const queue = context.state.pop.queue(group, topicId, queueId);
       const checkpoint = queue?.checkpoints.get(id);
@@ -176,7 +176,7 @@ export class PopAcks {
    * Lets pops use the keys and places of messages whose acknowledgement is in the log.
    * @returns the function to call when it has ended
    */
-  #free(held: readonly Held[]): () => void {
+  #free(held: readonly AckedRange[]): () => void {
     const { gate } = this.#parts;
     const ends: (() => void)[] = [];
     for (const { queue, checkpoint, from, to } of held) {
