@@ -36,10 +36,10 @@ export interface AfterList {
   readonly runsAfterFailures: boolean;
 }
 
-export type Run = readonly [topic: string, group: string, brokerName: string, idHigh: string, ownKeyIn?: number];
+export type IdRun = readonly [topic: string, group: string, brokerName: string, idHigh: string, ownKeyIn?: number];
 type Packed = readonly [
   runsAfterFailures: boolean,
-  runs: readonly Run[],
+  runs: readonly IdRun[],
   runOfJob: readonly number[],
   distances: readonly number[],
 ];
@@ -66,7 +66,7 @@ export const isAfterFor = (value: string | undefined, group: string): value is s
   value?.startsWith(`${group} `) === true;
 
 /** Any sender can write the property, so not even the types are certain. */
-function isRun([topic, group, brokerName, idHigh, ownKeyIn = 0]: Run): boolean {
+function isRun([topic, group, brokerName, idHigh, ownKeyIn = 0]: IdRun): boolean {
   const hasTexts = [topic, group, brokerName, idHigh].every(
     (text) => typeof text === 'string' && text.length <= MAX_NAME_CHARACTERS,
   );
@@ -102,7 +102,7 @@ export function decodeAfter(value: string, maxBytes?: number): AfterList {
   const [runsAfterFailures, runs, runOfJob, distances] = unpackAfter(value, maxBytes).packed;
   const lows = runs.map(() => 0);
   const jobs = runOfJob.slice(0, MAX_AFTER_JOBS).map((number, at): EarlierJob => {
-    const [topic, group, brokerName, high, ownKeyIn] = runs[number] as Run;
+    const [topic, group, brokerName, high, ownKeyIn] = runs[number] as IdRun;
     lows[number] = (lows[number] as number) + (distances[at] as number);
     return {
       topic,

@@ -85,7 +85,7 @@ export async function measureReport({ parent, seconds, onProgress }: ReportOptio
   );
   const settings = { flush: inheritedSetting('flush'), replication: inheritedSetting('replication') };
   return await scratch.withCluster({ retentionBytes: spaceBytes }, onProgress, async (cluster) => {
-    const run = new Run(cluster, machine, limits, { seconds, onProgress });
+    const run = new Measurements(cluster, machine, limits, { seconds, onProgress });
     // This row runs first: few senders would need long to warm up the compiler.
     const manyWaiting = await run.produce('64 waiting', 'sync', 64, WAITING);
     const rows = [
@@ -106,7 +106,7 @@ export async function measureReport({ parent, seconds, onProgress }: ReportOptio
 }
 
 /** The measurements on one cluster. Each has a topic of its own. */
-class Run {
+class Measurements {
   readonly #cluster: LocalCluster;
   readonly #machine: Machine;
   readonly #limits: Limits;

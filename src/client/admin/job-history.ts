@@ -108,11 +108,11 @@ function withoutTexts(events: readonly EventRow[]): EventRow[] {
     .map(({ reason: _reason, stack: _stack, json: _json, ...rest }) => rest);
 }
 
-type Run = [first: EventRow, ...rest: EventRow[]];
+type JobRunEvents = [first: EventRow, ...rest: EventRow[]];
 
 /** Divides events at each retry. The events of one run stay in their order, whatever their times are. */
-function runsOf(events: readonly EventRow[]): Run[] {
-  const runs: Run[] = [];
+function runsOf(events: readonly EventRow[]): JobRunEvents[] {
+  const runs: JobRunEvents[] = [];
   for (const event of events) {
     const run = event.type === 'retried' ? undefined : runs.at(-1);
     if (run === undefined) runs.push([event]);

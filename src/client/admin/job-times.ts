@@ -24,7 +24,7 @@ export interface QueueTimes {
   readonly failed: readonly FailedGroup[];
 }
 
-type Run = Pick<ListedJob, 'tag' | 'sinceMs'> & { readonly waitedMs: number; readonly durationMs: number };
+type TimedJob = Pick<ListedJob, 'tag' | 'sinceMs'> & { readonly waitedMs: number; readonly durationMs: number };
 
 /** Summarises the jobs that have finished last. @throws LedgerError as JobLists.list() */
 export async function jobTimes(
@@ -52,11 +52,11 @@ async function lastRuns(
   group: string,
   topic: string,
   extent: TimesExtent,
-): Promise<{ readonly runs: readonly Run[]; readonly failed: readonly FailedGroup[] }> {
+): Promise<{ readonly runs: readonly TimedJob[]; readonly failed: readonly FailedGroup[] }> {
   const { clock } = port.core.io;
   const endMs = clock.monotonicMs() + extent.readMs;
   const lists = new JobLists(port);
-  const runs: Run[] = [];
+  const runs: TimedJob[] = [];
 
   let cursor: string | null = null;
   do {

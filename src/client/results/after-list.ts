@@ -1,5 +1,5 @@
 /** Makes the property `after` from results of add(). */
-import { MAX_AFTER_JOBS, packAfter, type Run } from '../../protocol/after-list.ts';
+import { type IdRun, MAX_AFTER_JOBS, packAfter } from '../../protocol/after-list.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { parseMessageId } from '../../protocol/message-id.ts';
 import { type Field, refused } from '../options/field.ts';
@@ -38,14 +38,14 @@ export function encodeAfter(
   if (jobs.length > MAX_AFTER_JOBS)
     throw new LedgerError('BAD_REQUEST', `after can name ${MAX_AFTER_JOBS} jobs, not ${jobs.length}: ${remedy}`);
   const open = new Map<string, { readonly number: number; low: number }>();
-  const runs: Run[] = [];
+  const runs: IdRun[] = [];
   const runOfJob: number[] = [];
   const distances: number[] = [];
   for (const job of jobs) {
     const { topic, resultGroup, brokerName, queueId, msgId } = job;
     const { low } = parseMessageId(msgId);
     const named = [topic, resultGroup, brokerName, msgId.slice(0, HIGH_DIGITS).toUpperCase()] as const;
-    const fields: Run = resultGroup === group && hasOwnKey(job) ? [...named, queueId] : named;
+    const fields: IdRun = resultGroup === group && hasOwnKey(job) ? [...named, queueId] : named;
     const key = `${fields.join(' ')} ${queueId}`;
     const run = open.getOrInsertComputed(key, () => ({ number: runs.push(fields) - 1, low: 0 }));
     runOfJob.push(run.number);

@@ -10,7 +10,7 @@ import type { ResponseBody } from '../../../protocol/operations.ts';
 import { LogRanges } from '../../streams/pull/log-ranges.ts';
 import { LetterReasons } from '../../streams/retries/letter-reasons.ts';
 import type { Sighting } from '../trace.ts';
-import type { JobRuns, Run } from './job-runs.ts';
+import type { JobRun, JobRuns } from './job-runs.ts';
 import { type Fact, inOrder, type JournalReader } from './journal-reader.ts';
 import { type EventParts, journalOf, MAX_TEXT_BYTES, sizeOf } from './parts.ts';
 import { errorOf } from './texts.ts';
@@ -49,11 +49,12 @@ export class History {
 
     // A trim can overtake the reads, so the journal's start is asked for after them.
     const { missingUntilMs } = this.#journal.start();
-    const isWhole = ({ sighting, isComplete }: Run): boolean => isComplete && (sighting?.timeMs ?? 0) > missingUntilMs;
+    const isWhole = ({ sighting, isComplete }: JobRun): boolean =>
+      isComplete && (sighting?.timeMs ?? 0) > missingUntilMs;
     return { events: events.reverse(), isComplete: this.#isComplete && runs.every(isWhole) };
   }
 
-  async *#newestFirst(runs: readonly Run[], isHidden: boolean): AsyncGenerator<EventRow> {
+  async *#newestFirst(runs: readonly JobRun[], isHidden: boolean): AsyncGenerator<EventRow> {
     const { heldBy, storedPosition } = this.#runs.trace;
     if (heldBy !== undefined && storedPosition >= 0)
       yield { type: 'added', timeMs: await this.#parts.entries.timeAt(storedPosition) };
@@ -70,7 +71,7 @@ export class History {
     yield* this.#deathsAfter(0, letters, isHidden);
   }
 
-  async #factsOf({ facts, queue, offset }: Run, isLast: boolean, isHidden: boolean): Promise<Fact[]> {
+  async #factsOf({ facts, queue, offset }: JobRun, isLast: boolean, isHidden: boolean): Promise<Fact[]> {
     // A removal also marks the earlier runs of its job.
     const shown = isLast ? facts : facts.filter(({ type }) => type !== 'removed');
     if (isHidden || offset === null || facts[0] === undefined) return shown;
@@ -81,7 +82,7 @@ export class History {
   }
 
   /** A dead letter outlasts the events of its job, and has its last error with it. */
-  #lettersWithoutEvent(runs: readonly Run[]): Sighting[] {
+  #lettersWithoutEvent(runs: readonly JobRun[]): Sighting[] {
     const deaths = runs.flatMap(({ facts }) => facts.filter(({ type }) => type === 'deadLetter'));
     const known = new Set(deaths.map(({ timeMs }) => timeMs));
     const letters = this.#runs.lettersOf(this.#group).filter(({ timeMs }) => !known.has(timeMs));

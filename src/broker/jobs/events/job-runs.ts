@@ -18,7 +18,7 @@ interface Place extends Pick<Sighting, 'queue' | 'offset' | 'expiresAtMs'> {
 }
 
 /** A job's events at one offset, from being stored to an end. A retry of its dead letter stores it for a further run. */
-export interface Run extends Place, Facts {
+export interface JobRun extends Place, Facts {
   /** When it has begun, as far as that is known. */
   readonly sinceMs: number;
   readonly isRemoved: boolean;
@@ -40,8 +40,8 @@ export class JobRuns {
   }
 
   /** @returns oldest first, and without the lines of handlers @throws LedgerError REPAIRING */
-  async of(group: string): Promise<Run[]> {
-    const runs: Run[] = [];
+  async of(group: string): Promise<JobRun[]> {
+    const runs: JobRun[] = [];
     for (const place of await this.#placesOf(group)) {
       const run = await this.#runAt(group, place);
       if (run.sighting !== undefined || run.facts.length > 0) runs.push(run);
@@ -75,7 +75,7 @@ export class JobRuns {
     return distinct([...places, ...former]);
   }
 
-  async #runAt(group: string, place: Place): Promise<Run> {
+  async #runAt(group: string, place: Place): Promise<JobRun> {
     const { queue, offset, sighting } = place;
     const delayed = sighting === undefined ? [] : await this.#whileDelayed(sighting);
     const sinceMs = sighting === undefined ? 0 : Math.min(sighting.stored.addedMs, sighting.timeMs);

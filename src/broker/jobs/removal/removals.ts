@@ -10,7 +10,7 @@ import type { BrokerStateMachine } from '../../state/state-machine.ts';
 import type { JobStates, State } from '../job-state.ts';
 import type { Candidate, Scope } from '../lists/candidates.ts';
 import { placeOf } from '../pop/state/pop-queue.ts';
-import type { Run } from '../state/commands.ts';
+import type { OffsetRun } from '../state/commands.ts';
 import type { EarlierCopies } from './earlier-copies.ts';
 
 /** Jobs in one entry, which is applied in one turn. */
@@ -168,7 +168,7 @@ export function tooManyRemoved({ brokerName, pop }: BrokerStateMachine, topic: s
 }
 
 /** @param jobs of one queue */
-function runsOf(jobs: readonly Candidate[]): Run[] {
+function runsOf(jobs: readonly Candidate[]): OffsetRun[] {
   const runs: [from: number, count: number][] = [];
   for (const offset of Float64Array.from(jobs, (job) => job.offset as number).sort()) {
     const last = runs.at(-1);

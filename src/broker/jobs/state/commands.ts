@@ -18,7 +18,7 @@ export const BEGINNING_COMMANDS = {
   groupBegan: command(174, LevelOf.groupBeginnings, { group: text, beginnings: field<readonly Beginning[]>() }),
 };
 
-export type Run = readonly [from: number, count: number];
+export type OffsetRun = readonly [from: number, count: number];
 
 export const REMOVAL_COMMANDS = {
   /**
@@ -29,7 +29,7 @@ export const REMOVAL_COMMANDS = {
     group: text,
     topicId: number,
     queueId: number,
-    runs: field<readonly Run[]>(),
+    runs: field<readonly OffsetRun[]>(),
   }),
 };
 

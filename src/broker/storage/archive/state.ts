@@ -22,7 +22,7 @@ export class ArchiveState implements StateTable, CommandHandler<typeof ARCHIVE_C
   readonly name = 'archive';
   readonly level = LevelOf.archive;
   readonly #tables: Tables;
-  /** Names this line of the log in the archive; 0: it has no name yet. */
+  /** Names this history of the log in the archive; 0: it has no name yet. */
   historyId = 0;
   /**
    * The group was restored and waits for `cluster resume`: clients cannot send or consume, and nothing becomes due or
@@ -32,7 +32,7 @@ export class ArchiveState implements StateTable, CommandHandler<typeof ARCHIVE_C
   /** Log times of the last restore; 0: there was none. */
   restoredToMs = 0;
   resumedAtMs = 0;
-  /** The handover between two sites in which this line of the log began; 0: there was none. */
+  /** The handover between two sites in which this history of the log began; 0: there was none. */
   generation = 0;
   /** The handover for which the group has stopped; 0: it has not. */
   supersededBy = 0;
@@ -129,8 +129,14 @@ export class ArchiveState implements StateTable, CommandHandler<typeof ARCHIVE_C
 
   unpack(packed: unknown): void {
     const fields = packed as [number, boolean, number, number, number?, number?, boolean?];
-    [this.historyId, this.isSuspended, this.restoredToMs, this.resumedAtMs, this.generation = 0, this.supersededBy = 0] =
-      fields;
+    [
+      this.historyId,
+      this.isSuspended,
+      this.restoredToMs,
+      this.resumedAtMs,
+      this.generation = 0,
+      this.supersededBy = 0,
+    ] = fields;
     this.isDrill = fields[6] ?? false;
   }
 }

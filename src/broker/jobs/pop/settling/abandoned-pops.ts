@@ -10,7 +10,7 @@ import type { PopQueue, PopQueueAddress } from '../state/pop-queue.ts';
 const QUEUES_PER_ROUND = 512;
 
 /** The forgetting of one group's pops. */
-interface Run {
+interface Cleanup {
   readonly group: string;
   /** Members often join together. */
   readonly waiting: (() => void)[];
@@ -27,7 +27,7 @@ export class AbandonedPops {
   readonly #commands: PendingCommands;
   readonly #reservations: Reservations;
   readonly #workers: PresentWorkers;
-  readonly #runs = new Map<string, Run>();
+  readonly #cleanups = new Map<string, Cleanup>();
 
   constructor(context: BrokerContext, commands: PendingCommands, reservations: Reservations, workers: PresentWorkers) {
     this.#context = context;
@@ -35,8 +35,8 @@ export class AbandonedPops {
     this.#reservations = reservations;
     this.#workers = workers;
     context.state.pop.onInvisible = (group, untilMs) => {
-      const run = this.#runs.get(group);
-      if (run !== undefined) run.invisibleUntilMs = Math.max(run.invisibleUntilMs, untilMs);
+      const cleanup = this.#cleanups.get(group);
+      if (cleanup !== undefined) cleanup.invisibleUntilMs = Math.max(cleanup.invisibleUntilMs, untilMs);
     };
   }
 
@@ -46,48 +46,48 @@ export class AbandonedPops {
    * @param done called in any case
    */
   forget(group: string, done: () => void): void {
-    const running = this.#runs.get(group);
+    const running = this.#cleanups.get(group);
     if (running !== undefined) {
       running.waiting.push(done);
       return;
     }
-    const run = { group, waiting: [done], invisibleUntilMs: Number.NEGATIVE_INFINITY };
-    this.#runs.set(group, run);
-    this.#pass(run);
+    const cleanup = { group, waiting: [done], invisibleUntilMs: Number.NEGATIVE_INFINITY };
+    this.#cleanups.set(group, cleanup);
+    this.#pass(cleanup);
   }
 
-  #pass(run: Run): void {
+  #pass(cleanup: Cleanup): void {
     const { scheduler, state } = this.#context;
     // An ordinary join does not wait for budget.
-    if ((state.pop.queuesOf(run.group)?.size ?? 0) <= QUEUES_PER_ROUND) atOnce(this.#search(run, NO_LIMIT));
-    else scheduler.spawn(this.#search(run, scheduler), { priority: 'request' });
+    if ((state.pop.queuesOf(cleanup.group)?.size ?? 0) <= QUEUES_PER_ROUND) atOnce(this.#search(cleanup, NO_LIMIT));
+    else scheduler.spawn(this.#search(cleanup, scheduler), { priority: 'request' });
   }
 
   /**
    * Finds the queues with expired deliveries or waiting messages, and begins the rounds unless a consumer may still be
    * handling a message.
    */
-  *#search(run: Run, budget: Budget): Task {
+  *#search(cleanup: Cleanup, budget: Budget): Task {
     const { leadership, replica, state } = this.#context;
     const logTimeMs = replica.logTimeMs();
     const queues: PopQueue[] = [];
-    for (const queue of state.pop.queuesOf(run.group)?.values() ?? []) {
-      if (queue.hasInvisible(logTimeMs) || leadership.refusal() !== null) return this.#end(run);
-      if (queue.sleepingCount > 0 && this.#workers(run.group).length > 0) return this.#end(run);
+    for (const queue of state.pop.queuesOf(cleanup.group)?.values() ?? []) {
+      if (queue.hasInvisible(logTimeMs) || leadership.refusal() !== null) return this.#end(cleanup);
+      if (queue.sleepingCount > 0 && this.#workers(cleanup.group).length > 0) return this.#end(cleanup);
       if (queue.hasExpired(logTimeMs) || queue.waiting.size + queue.sleepingCount > 0) queues.push(queue);
       if (budget.shouldYield(1)) yield;
     }
-    this.#round(run, queues, 0);
+    this.#round(cleanup, queues, 0);
   }
 
-  #round(run: Run, queues: readonly PopQueue[], from: number): void {
+  #round(cleanup: Cleanup, queues: readonly PopQueue[], from: number): void {
     const round = queues.slice(from, from + QUEUES_PER_ROUND);
     if (
       round.length === 0 ||
-      this.#reservations.hasAny(run.group) ||
-      run.invisibleUntilMs > this.#context.replica.logTimeMs()
+      this.#reservations.hasAny(cleanup.group) ||
+      cleanup.invisibleUntilMs > this.#context.replica.logTimeMs()
     ) {
-      this.#end(run);
+      this.#end(cleanup);
       return;
     }
     let pending = round.length;
@@ -96,16 +96,16 @@ export class AbandonedPops {
       forgetPops(this.#commands, queue, (error) => {
         advanced ||= error === null;
         if (--pending > 0) return;
-        if (!advanced) this.#end(run);
-        else if (from + round.length < queues.length) this.#round(run, queues, from + round.length);
+        if (!advanced) this.#end(cleanup);
+        else if (from + round.length < queues.length) this.#round(cleanup, queues, from + round.length);
         // Some entries may have been rejected, and deliveries may have been made and have expired since the search.
-        else this.#pass(run);
+        else this.#pass(cleanup);
       });
     }
   }
 
-  #end({ group, waiting }: Run): void {
-    this.#runs.delete(group);
+  #end({ group, waiting }: Cleanup): void {
+    this.#cleanups.delete(group);
     for (const done of waiting) done();
   }
 }

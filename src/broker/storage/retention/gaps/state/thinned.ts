@@ -8,7 +8,7 @@ import { Gaps } from './gaps.ts';
  * Runs of offsets, which may overlap. Their union does not depend on which start belongs to which end, so both lists
  * are sorted apart.
  */
-interface Runs {
+interface OverlappingRuns {
   readonly starts: Float64Array;
   readonly ends: Float64Array;
 }
@@ -46,7 +46,7 @@ export function* thinned(queue: QueueState, backlogs: readonly Backlog[], to: nu
 }
 
 /** The popped and the waiting messages of all groups. */
-function* unfinishedBefore(before: number, backlogs: readonly Backlog[], budget: Budget): Task<Runs> {
+function* unfinishedBefore(before: number, backlogs: readonly Backlog[], budget: Budget): Task<OverlappingRuns> {
   const starts: number[] = [];
   const ends: number[] = [];
   const add = (start: number, end: number): void => {
