@@ -142,7 +142,7 @@ describe('faults, alerts and what to do', () => {
     try {
       await until('it is refused', async () => {
         const sender = { brokerName: 'a', replicaId: 2, generation: 1, version: 1 };
-        socket.send(codec.seal(codec.begin(DatagramType.ping, sender)), port, '127.0.0.1');
+        socket.send(codec.encrypt(codec.begin(DatagramType.ping, sender)), port, '127.0.0.1');
         return (await prometheus.query(expressionOf('LedgerMQGossipRefused'))).length > 0;
       });
     } finally {

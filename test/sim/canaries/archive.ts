@@ -84,7 +84,7 @@ export const ARCHIVE_CANARIES: readonly Canary[] = [
         (original) =>
           function (this: ArchiveState, ...args: never[]) {
             const result = original.apply(this, args);
-            this.isHeld = false;
+            this.isSuspended = false;
             return result;
           },
       ),

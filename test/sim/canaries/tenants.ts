@@ -62,7 +62,7 @@ export const TENANT_CANARIES: readonly Canary[] = [
     plant: () =>
       patch(
         Key.prototype,
-        'hold',
+        'waitReason',
         (original) =>
           function (this: Key, ...given: unknown[]) {
             const { resting } = this.counts;
