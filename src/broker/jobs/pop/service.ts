@@ -58,7 +58,6 @@ import { AbandonedPops } from './settling/abandoned-pops.ts';
 import { PopAcks } from './settling/acks.ts';
 import { PopDeadLetters } from './settling/pop-dead-letters.ts';
 import { PopReceipts, popRefusal } from './settling/pop-receipts.ts';
-import { placeOf } from './state/pop-queue.ts';
 import { Arrivals } from './waiting/arrivals.ts';
 import { isLongSearch, LongSearches } from './waiting/long-searches.ts';
 import { OpenPop, OpenPops } from './waiting/open-pop.ts';
@@ -171,7 +170,7 @@ export class PopService implements Lifecycle {
   readonly #gathered: GatheredCommands;
   readonly #arrivals = new Arrivals();
   /** Topics with sends in the open write group, and with parked pops. */
-  readonly #growing = new Set<TopicState>();
+  #growing = new Set<TopicState>();
   readonly #parked: ParkedPops;
   readonly #overdue: OverduePops;
   readonly #gatewayConsumers: GatewayConsumers;
@@ -297,7 +296,7 @@ export class PopService implements Lifecycle {
 
     const pop = new OpenPop(session, requestId, request, nowMs, endMs, key);
     this.#open.add(pop);
-    const served = this.#open.servedFor(key);
+    const served = this.#open.servedLike(pop);
     if (served === undefined) this.#begin(pop);
     else this.#inherit(served, pop);
   }
@@ -446,11 +445,13 @@ export class PopService implements Lifecycle {
     pop.obstacle = null;
 
     return (outcome) => {
-      const [first = null] = reservations;
-      const delivered = new Set(outcome.kind === 'deliver' ? outcome.parts.map(({ queue }) => queue) : []);
+      const first = reservations[0] ?? null;
+      const parts = outcome.kind === 'deliver' ? outcome.parts : [];
 
       pop.become('ready');
-      for (const reservation of reservations) reservation.release(delivered.has(reservation.queue));
+      for (const reservation of reservations) {
+        reservation.release(parts.some(({ queue }) => queue === reservation.queue));
+      }
 
       const next = outcome.kind === 'refuse' ? this.#afterFailure(pop, outcome, first) : outcome;
       this.#act(pop, next);
@@ -492,7 +493,9 @@ export class PopService implements Lifecycle {
     const recipient = pop.heir ?? pop;
     const { request } = recipient;
     const delivered = parts.map(({ queue, messages: { checkpoint, baseOffset: from, count } }) => ({
-      ...placeOf(request.group, queue),
+      group: request.group,
+      topicId: queue.topic.id,
+      queueId: queue.queueId,
       checkpoint,
       from,
       to: from + count,
@@ -627,11 +630,13 @@ export class PopService implements Lifecycle {
 
   /** A take in the same write group as its messages saves a waiting consumer one round of consensus. */
   #takeAhead(): void {
-    const topics = [...this.#growing].filter((topic) => topic.priorities === 0 || this.#arrivals.isComplete(topic));
-    this.#growing.clear();
+    const topics = this.#growing;
+    this.#growing = new Set();
 
     let left = MAX_AHEAD.pops;
     for (const topic of topics) {
+      if (topic.priorities > 0 && !this.#arrivals.isComplete(topic)) continue;
+
       for (const lot of this.#parked.lotsOf(topic.id, MAX_AHEAD.groups)) {
         for (const pop of lot) {
           const source = this.#sourceAhead(pop, topic);

@@ -1,4 +1,5 @@
 import { assert } from '../../../../base/assert.ts';
+import { Roster, type RosterEntry } from '../../../../base/roster.ts';
 import { type QueueState, queueKey, type TopicState } from '../../../admin/topics/state/topics.ts';
 import type { Checkpoint } from '../state/checkpoints.ts';
 import { NO_IDS, type Skipped } from '../state/pop-queue.ts';
@@ -8,7 +9,9 @@ export const WHOLE_QUEUE = Number.POSITIVE_INFINITY;
 
 /** What the open reservations of one group hold. */
 interface Reserved {
-  readonly open: Set<Reservation>;
+  readonly open: Roster<Reservation>;
+  /** Called when the last open reservation is released. */
+  readonly emptied: () => void;
   /** By queueKey(): the last reservation of new messages. The next take begins at its cursor. */
   readonly queues: Map<number, Reservation>;
   /**
@@ -25,8 +28,10 @@ export class Reservation {
   /** Its end cannot free a message before this offset. Infinity: it holds only messages that it is going to deliver. */
   firstOffset = Number.POSITIVE_INFINITY;
   readonly #reserved: Reserved;
-  readonly #releases: (() => void)[] = [];
-  readonly #checkpoints = new Set<number>();
+  readonly #entry: RosterEntry<Reservation>;
+  /** Both are null in most reservations, which hold only new messages. */
+  #releases: (() => void)[] | null = null;
+  #checkpoints: Set<number> | null = null;
   #cursor: number | undefined;
   #isReleased = false;
 
@@ -34,6 +39,7 @@ export class Reservation {
     this.group = group;
     this.queue = queue;
     this.#reserved = reserved;
+    this.#entry = reserved.open.add(this);
   }
 
   /** undefined: it holds no new messages. */
@@ -55,16 +61,18 @@ export class Reservation {
     const key = keyOf(this.queue);
     const ofQueue = checkpoints.get(key) ?? new Map<number, boolean>();
     checkpoints.set(key, ofQueue.set(id, isSplit));
+    this.#checkpoints ??= new Set();
     this.#checkpoints.add(id);
   }
 
   dropCheckpoint({ id }: Checkpoint): void {
-    if (this.#checkpoints.delete(id)) this.#reserved.checkpoints.get(keyOf(this.queue))?.delete(id);
+    if (this.#checkpoints?.delete(id) === true) this.#reserved.checkpoints.get(keyOf(this.queue))?.delete(id);
   }
 
   /** For something that is held elsewhere, such as a share of a limit. */
   onRelease(release: () => void): void {
     assert(!this.#isReleased, 'a released reservation holds nothing');
+    this.#releases ??= [];
     this.#releases.push(release);
   }
 
@@ -75,11 +83,14 @@ export class Reservation {
   release(isDelivered: boolean): void {
     assert(!this.#isReleased, 'a reservation is released once');
     this.#isReleased = true;
-    const { queues, checkpoints } = this.#reserved;
+    const { open, queues, checkpoints, emptied } = this.#reserved;
     const key = keyOf(this.queue);
     if (this.#cursor !== undefined && (!isDelivered || queues.get(key) === this)) queues.delete(key);
-    for (const id of this.#checkpoints) checkpoints.get(key)?.delete(id);
-    for (const release of this.#releases) release();
+    if (this.#checkpoints !== null) for (const id of this.#checkpoints) checkpoints.get(key)?.delete(id);
+
+    open.remove(this.#entry);
+    if (open.size === 0) emptied();
+    if (this.#releases !== null) for (const release of this.#releases) release();
   }
 }
 
@@ -92,15 +103,16 @@ export class Reservations {
 
   /** @returns a reservation that holds nothing yet. The caller must release it */
   open(group: string, queue: QueueState): Reservation {
-    const reserved = this.#byGroup.get(group) ?? { open: new Set(), queues: new Map(), checkpoints: new Map() };
-    if (reserved.open.size === 0) this.#byGroup.set(group, reserved);
-    const reservation = new Reservation(group, queue, reserved);
-    reserved.open.add(reservation);
-    reservation.onRelease(() => {
-      reserved.open.delete(reservation);
-      if (reserved.open.size === 0 && this.#byGroup.get(group) === reserved) this.#byGroup.delete(group);
-    });
-    return reservation;
+    return new Reservation(group, queue, this.#byGroup.get(group) ?? this.#addGroup(group));
+  }
+
+  #addGroup(group: string): Reserved {
+    const emptied = (): void => {
+      if (this.#byGroup.get(group) === reserved) this.#byGroup.delete(group);
+    };
+    const reserved: Reserved = { open: new Roster(), emptied, queues: new Map(), checkpoints: new Map() };
+    this.#byGroup.set(group, reserved);
+    return reserved;
   }
 
   hasAny(group: string): boolean {
@@ -112,7 +124,7 @@ export class Reservations {
    * @param queueId −1: in any queue
    */
   concernOlder(group: string, topic: TopicState, queueId: number, queueEnds: readonly number[]): boolean {
-    for (const { queue, firstOffset } of this.#byGroup.get(group)?.open ?? []) {
+    for (const { queue, firstOffset } of this.#byGroup.get(group)?.open.items() ?? []) {
       const isRequested = queue.topic === topic && (queueId < 0 || queueId === queue.queueId);
       if (isRequested && firstOffset < (queueEnds[queue.queueId] ?? 0)) return true;
     }

@@ -37,6 +37,8 @@ export class OpenPop implements GatedPop {
   request: ServedRequest;
   /** null: the client cannot repeat it for the same answer. */
   readonly key: RequestKey | null;
+  /** The key as one value, for maps. */
+  readonly keyName: string | null;
   /** Time of its arrival, and the latest time of the answer, monotonic ms. */
   readonly arrivedMs: number;
   readonly endMs: number;
@@ -79,6 +81,7 @@ export class OpenPop implements GatedPop {
     this.asked = request;
     this.request = request;
     this.key = key;
+    this.keyName = key === null ? null : `${key.client} ${key.number}`;
     this.arrivedMs = arrivedMs;
     this.endMs = endMs;
   }
@@ -113,21 +116,20 @@ export class OpenPops {
 
   /** From here on, this pop is the one that is served for its request key. */
   serve(pop: OpenPop): void {
-    if (pop.key === null) return;
-    const name = nameOf(pop.key);
-    assert(!this.#byKey.has(name), 'only one pop of a request key is served at a time');
-    this.#byKey.set(name, pop);
+    const { keyName } = pop;
+    if (keyName === null) return;
+    assert(!this.#byKey.has(keyName), 'only one pop of a request key is served at a time');
+    this.#byKey.set(keyName, pop);
   }
 
-  servedFor(key: RequestKey | null): OpenPop | undefined {
-    return key === null ? undefined : this.#byKey.get(nameOf(key));
+  /** The pop that is served for the request key of this one. */
+  servedLike({ keyName }: OpenPop): OpenPop | undefined {
+    return keyName === null ? undefined : this.#byKey.get(keyName);
   }
 
   close(pop: OpenPop): void {
     pop.become('closed');
     this.#bySession.get(pop.session)?.delete(pop);
-    if (pop.key !== null && this.servedFor(pop.key) === pop) this.#byKey.delete(nameOf(pop.key));
+    if (pop.keyName !== null && this.servedLike(pop) === pop) this.#byKey.delete(pop.keyName);
   }
 }
-
-const nameOf = ({ client, number }: RequestKey): string => `${client} ${number}`;

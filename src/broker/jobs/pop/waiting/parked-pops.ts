@@ -152,7 +152,9 @@ export class ParkedPops {
   /** The parked pops of each group on a topic, in their order; none if there are more groups than `maxGroups`. */
   lotsOf(topicId: number, maxGroups: number): Iterable<OpenPop>[] {
     const lots = this.#byTopic.get(topicId);
-    return lots === undefined || lots.size > maxGroups ? [] : Array.from(lots.values(), inLine);
+    const lines: Iterable<OpenPop>[] = [];
+    if (lots !== undefined && lots.size <= maxGroups) for (const lot of lots.values()) lines.push(inLine(lot));
+    return lines;
   }
 
   /** In the order in which they are served. */
@@ -179,7 +181,8 @@ export class ParkedPops {
     for (const group of this.#changedGroups)
       for (const lot of this.#ofGroup.get(group) ?? []) this.#dueGroups.set(lot, ALL);
     for (const topicId of this.#grown) this.#dueTopics.add(topicId);
-    this.#changedGroups.clear();
+    // Even an empty set gets a new table when it is cleared.
+    if (this.#changedGroups.size > 0) this.#changedGroups.clear();
     this.#grown.clear();
     this.#beginWaking();
   }
@@ -229,6 +232,9 @@ export class ParkedPops {
   }
 
   #wake(topicId: number, group: string, wanted: Wanted): void {
+    // All pops of a topic that has grown are woken at the end of this run of entries, and one search is enough.
+    if (this.#grown.has(topicId)) return;
+
     const lot = this.#byTopic.get(topicId)?.get(group);
     if (lot === undefined) return;
     this.#dueGroups.set(lot, this.#dueGroups.has(lot) ? ALL : wanted);
