@@ -12,8 +12,8 @@ export interface NotePorts {
 
 /** Sends the notes of one kind to one broker group. */
 export class NoteSender extends SharedRequests<Note> {
-  constructor(clock: Clock, group: string, kind: NoteKind, ports: NotePorts) {
-    super(clock, {
+  constructor(turnEnd: Pick<Clock, 'defer'>, group: string, kind: NoteKind, ports: NotePorts) {
+    super(turnEnd, {
       maxRequests: () => 4,
       newRoom: () => roomForNotes(group, kind),
       ask: async (notes) => {
