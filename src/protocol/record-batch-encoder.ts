@@ -27,9 +27,8 @@ import {
 } from './record-batch.ts';
 import { tagHash } from './tag-hash.ts';
 
-/** A message that waits to be encoded in a batch. Absent fields take no space. */
-export interface BatchMessage {
-  readonly body: Uint8Array;
+/** All of a message but its body. Absent fields take no space. */
+interface MessageFields {
   readonly bornTimeMs: number;
   /** Checked by checkTag(). */
   readonly tag?: string | undefined;
@@ -42,6 +41,16 @@ export interface BatchMessage {
    * here. A unique key can be searched if it is the first one of a list.
    */
   readonly properties?: PropertyList | Uint8Array | undefined;
+}
+
+/** A message that waits to be encoded in a batch. */
+export interface BatchMessage extends MessageFields {
+  readonly body: Uint8Array;
+}
+
+/** A message whose body already lies in the memory of its batch. */
+export interface SizedMessage extends MessageFields {
+  readonly bodyBytes: number;
 }
 
 export interface BatchHeader {
@@ -59,7 +68,7 @@ export interface BatchHeader {
 const NO_DEFERRAL = { flag: 0, delay: 0 } as const;
 
 export interface EncodedBatch {
-  /** The whole memory from the allocator; `buffer` is its beginning. */
+  /** The whole memory from the allocator, of which `buffer` is a part. */
   readonly memory: Buffer;
   /** `headroomBytes` free bytes, then the batch, so that a frame's header can be written in front without a copy. */
   readonly buffer: Buffer;
@@ -68,7 +77,7 @@ export interface EncodedBatch {
   readonly bytes: Buffer;
 }
 
-function propertiesBound(message: BatchMessage): number {
+function propertiesBound(message: MessageFields): number {
   let bound = 0;
   if (message.tag !== undefined) bound += propertyBound(Property.tags, message.tag);
   const keys = message.keys;
@@ -176,6 +185,48 @@ export function encodeBatch(
   return { memory, buffer, headroomBytes, bytes };
 }
 
+/**
+ * Like encodeBatch() without compression, but copies no body: it writes the rest of the batch before the bodies.
+ * @param bodiesAt where the bodies lie in `memory`, one after the other. The bytes before must be free, and enough for
+ * the headroom, the header, and what batchedSizeBound() counts beside each body
+ */
+export function encodeBeforeBodies(
+  messages: readonly SizedMessage[],
+  header: BatchHeader,
+  headroomBytes: number,
+  memory: Buffer,
+  bodiesAt: number,
+): EncodedBatch {
+  const count = messages.length;
+  const { bornTimeMs } = messages[0] as SizedMessage;
+  let propertiesCapacity = 0;
+  for (const message of messages) propertiesCapacity += propertiesBound(message);
+  const propertiesAt = bodiesAt - propertiesCapacity;
+  let start = propertiesAt - count * INDEX_UNIT_BYTES - BATCH_HEADER_BYTES;
+  assert(count <= 65_535 && start >= headroomBytes, 'a batch must fit before its bodies');
+
+  const isBare = propertiesCapacity === 0;
+  let bodiesBytes = 0;
+  let unit = start + BATCH_HEADER_BYTES;
+  for (const message of messages) {
+    writeUnitBody(memory, unit, bodiesBytes, message.bodyBytes, message.bornTimeMs - bornTimeMs, isBare);
+    bodiesBytes += message.bodyBytes;
+    unit += INDEX_UNIT_BYTES;
+  }
+
+  const propertiesEnd = isBare ? bodiesAt : writeAllProperties(memory, start, propertiesAt, messages, 0, count);
+  // Texts are seldom as long as their bound, which leaves a gap before the bodies.
+  const gapBytes = bodiesAt - propertiesEnd;
+  if (gapBytes > 0) memory.copyWithin(start + gapBytes, start, propertiesEnd);
+  start += gapBytes;
+
+  const end = bodiesAt + bodiesBytes;
+  const bytes = memory.subarray(start, end);
+  bytes[Batch.codec] = Codec.none;
+  writeHeader(bytes, header, count, bornTimeMs, propertiesEnd - propertiesAt, bodiesBytes);
+  return { memory, buffer: memory.subarray(start - headroomBytes, end), headroomBytes, bytes };
+}
+
 /** Writes all header fields except the codec, which the caller has set. */
 function writeHeader(
   bytes: Buffer,
@@ -208,10 +259,7 @@ function writeHeader(
   sealBatch(bytes);
 }
 
-/**
- * Writes the bodies and the fields of index units for body and born time. If no message has properties, it completes
- * the units too.
- */
+/** Writes the bodies, and their part of the index units. @param bare as in writeUnitBody() */
 function writeBodies(
   target: Buffer,
   start: number,
@@ -228,16 +276,28 @@ function writeBodies(
     const message = messages[i] as BatchMessage;
     const body = message.body;
     target.set(body, at);
-    writeU32(target, unit + Unit.bodyBytes, body.length);
-    writeU32(target, unit + Unit.bodyAt, at - bodiesAt);
-    // The wall clock may go back between two messages: a born time before the first message's is stored as the first
-    // one's.
-    writeU32(target, unit + Unit.bornDeltaMs, Math.min(Math.max(message.bornTimeMs - bornTimeMs, 0), 0xffff_ffff));
-    if (bare) writeUnitProperties(target, unit, 0, 0, 0, 0, 0);
+    writeUnitBody(target, unit, at - bodiesAt, body.length, message.bornTimeMs - bornTimeMs, bare);
     at += body.length;
     unit += INDEX_UNIT_BYTES;
   }
   return at;
+}
+
+/** @param bare no message of the batch has properties, so this completes the unit */
+function writeUnitBody(
+  target: Buffer,
+  unit: number,
+  at: number,
+  sizeBytes: number,
+  bornDeltaMs: number,
+  bare: boolean,
+): void {
+  writeU32(target, unit + Unit.bodyBytes, sizeBytes);
+  writeU32(target, unit + Unit.bodyAt, at);
+  // The wall clock may go back between two messages: a born time before the first message's is stored as the first
+  // one's.
+  writeU32(target, unit + Unit.bornDeltaMs, Math.min(Math.max(bornDeltaMs, 0), 0xffff_ffff));
+  if (bare) writeUnitProperties(target, unit, 0, 0, 0, 0, 0);
 }
 
 function writeUnitProperties(
@@ -260,7 +320,7 @@ function writeAllProperties(
   target: Buffer,
   start: number,
   regionAt: number,
-  messages: readonly BatchMessage[],
+  messages: readonly MessageFields[],
   from: number,
   to: number,
 ): number {
@@ -269,7 +329,7 @@ function writeAllProperties(
   let lastTag = '';
   let lastHash = 0;
   for (let i = from; i < to; i++) {
-    const message = messages[i] as BatchMessage;
+    const message = messages[i] as MessageFields;
     const sizeBytes = writeProperties(target, at, message);
     const tag = message.tag;
     if (tag !== undefined && tag !== lastTag) {
@@ -296,12 +356,12 @@ function writeAllProperties(
   return at;
 }
 
-function hasUniqueKey({ properties }: BatchMessage): boolean {
+function hasUniqueKey({ properties }: MessageFields): boolean {
   return Array.isArray(properties) && properties[0]?.[0] === Property.uniqueKey;
 }
 
 /** Writes the typed fields first, because the first of two properties with the same name counts. */
-function writeProperties(target: Buffer, start: number, message: BatchMessage): number {
+function writeProperties(target: Buffer, start: number, message: MessageFields): number {
   let at = start;
   if (message.tag !== undefined) at += writeProperty(target, at, Property.tags, message.tag);
   const keys = message.keys;

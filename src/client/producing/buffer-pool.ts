@@ -1,7 +1,6 @@
-/**
- * Sizes of pooled buffers. Smaller requests get a buffer of the smallest size. Larger frames are rare and are not
- * pooled.
- */
+/** Up to this size, a buffer is cut from Node's shared memory. Thousands of tiny batches may wait during an outage. */
+const TINY_BYTES = 2 * 1024;
+/** Sizes of pooled buffers. Larger frames are rare and are not pooled. */
 const SMALLEST_BYTES = 8 * 1024;
 const LARGEST_BYTES = 1024 * 1024;
 /** Maximum size of all idle buffers; further ones are left to the garbage collector. */
@@ -23,6 +22,7 @@ export class BufferPool {
 
   /** @returns a buffer of at least `sizeBytes` bytes with arbitrary content */
   take(sizeBytes: number): Buffer {
+    if (sizeBytes <= TINY_BYTES) return Buffer.allocUnsafe(sizeBytes);
     if (sizeBytes > LARGEST_BYTES) return Buffer.allocUnsafeSlow(sizeBytes);
     const size = classOf(sizeBytes);
     const buffer = this.#idle[size]?.pop();
@@ -33,7 +33,8 @@ export class BufferPool {
 
   /** @param buffer a whole buffer from take(). Nothing may read it any more, including sockets. */
   give(buffer: Buffer): void {
-    if (buffer.length > LARGEST_BYTES || this.#idleBytes + buffer.length > MAX_IDLE_BYTES) return;
+    const isPooled = buffer.length >= SMALLEST_BYTES && buffer.length <= LARGEST_BYTES;
+    if (!isPooled || this.#idleBytes + buffer.length > MAX_IDLE_BYTES) return;
     const size = classOf(buffer.length);
     let idle = this.#idle[size];
     if (idle === undefined) {

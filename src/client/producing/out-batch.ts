@@ -4,20 +4,24 @@ import type { Deferral } from '../../protocol/half-delay.ts';
 import type { MessageIdTexts } from '../../protocol/message-id.ts';
 import { ANY_QUEUE, DROPPED } from '../../protocol/operations/send.ts';
 import { Op, type SendOp } from '../../protocol/operations.ts';
-import type { BatchMessage, EncodedBatch } from '../../protocol/record-batch-encoder.ts';
+import type { BatchMessage, EncodedBatch, SizedMessage } from '../../protocol/record-batch-encoder.ts';
 import type { MessageQueue } from '../messages/message-queue.ts';
 import type { SendTrace } from '../tracing/tracing.ts';
 import type { SendCallback, SendResult } from '../types.ts';
-import type { CopiedBody, Slab } from './body-copies.ts';
+import type { BatchBodies } from './batch-bodies.ts';
 import type { SendExpiry } from './send-expiry.ts';
 
 type Resolve = (result: SendResult) => void;
 type Reject = (error: LedgerError) => void;
 
 /** A message between send() and its outcome: the input of the encoder, and the callbacks for the result. */
-export class PendingMessage implements BatchMessage, CopiedBody {
-  body: Uint8Array;
-  slab: Slab | null = null;
+export class PendingMessage implements BatchMessage, SizedMessage {
+  /** The body until it joins a batch, and null from then on. At first these are the caller's bytes. */
+  #loose: Uint8Array | null;
+  #isCopy = false;
+  #bodies: BatchBodies | null = null;
+  #bodyAt = 0;
+  readonly bodyBytes: number;
   readonly bornTimeMs: number;
   readonly tag: string | undefined;
   readonly keys: readonly string[] | undefined;
@@ -57,12 +61,37 @@ export class PendingMessage implements BatchMessage, CopiedBody {
     shardingKey: string | undefined,
     properties: readonly (readonly [string, string])[] | undefined,
   ) {
-    this.body = body;
+    this.#loose = body;
+    this.bodyBytes = body.length;
     this.bornTimeMs = bornTimeMs;
     this.tag = tag;
     this.keys = keys;
     this.shardingKey = shardingKey;
     this.properties = properties;
+  }
+
+  get body(): Uint8Array {
+    return this.#loose ?? (this.#bodies as BatchBodies).body(this.#bodyAt, this.bodyBytes);
+  }
+
+  /**
+   * For a message that joins no batch during its call, after which the caller may refill its buffer. Safe to repeat.
+   * @throws TypeError if the buffer was transferred, of which Buffer.from() would make an empty body
+   */
+  copyBody(): void {
+    // The bytes of a text are a copy already.
+    if (this.isText || this.#isCopy) return;
+
+    const copy = Buffer.allocUnsafe(this.bodyBytes);
+    copy.set(this.body);
+    this.#loose = copy;
+    this.#isCopy = true;
+  }
+
+  moveBodyTo(bodies: BatchBodies): void {
+    this.#bodyAt = bodies.add(this.body, this.sizeBytes - this.bodyBytes);
+    this.#bodies = bodies;
+    this.#loose = null;
   }
 }
 
@@ -77,6 +106,8 @@ export interface BatchKind {
 /** Messages of one queue that are sent and stored together. */
 export class OutBatch {
   readonly messages: PendingMessage[] = [];
+  /** null in a part of another batch, whose memory still has the bodies. */
+  readonly bodies: BatchBodies | null;
   /** Created by one sendBatch(), and stored completely or not at all. No other message may join it. */
   readonly whole: boolean;
   readonly oneWay: boolean;
@@ -114,7 +145,8 @@ export class OutBatch {
   /** In a batch of duplicates: the ids of the messages that have their keys, as far as the broker has told them. */
   holders: readonly string[] | null = null;
 
-  constructor(createdAt: number, deadlineAt: number, kind: BatchKind) {
+  constructor(createdAt: number, deadlineAt: number, kind: BatchKind, bodies: BatchBodies | null = null) {
+    this.bodies = bodies;
     this.createdAt = createdAt;
     this.deadlineAt = deadlineAt;
     this.whole = kind.whole;
@@ -171,13 +203,15 @@ export class OutBatch {
     return part;
   }
 
+  /** @throws as BatchBodies.add() */
   add(message: PendingMessage): void {
+    if (this.bodies !== null) message.moveBodyTo(this.bodies);
     this.messages.push(message);
     this.sizeBytes += message.sizeBytes;
     if (message.trace !== null) this.traced = true;
     if (message.callerTimeoutMs !== undefined)
       this.callerTimeoutMs = Math.max(this.callerTimeoutMs ?? 0, message.callerTimeoutMs);
-    this.largestBodyBytes = Math.max(this.largestBodyBytes, message.body.length);
+    this.largestBodyBytes = Math.max(this.largestBodyBytes, message.bodyBytes);
   }
 
   /**

@@ -23,7 +23,8 @@ export class ProducerPool {
   readonly #tracing: Tracing | null;
   readonly #buffers = new BufferPool();
   readonly #bulks: ClientBulks = { weight: 0, sendings: new Set() };
-  readonly #busy = new Set<ProducerCore>();
+  /** Busy and idle ones. */
+  readonly #cores = new Set<ProducerCore>();
   /** In the order of their last use. */
   readonly #idle: { readonly core: ProducerCore; readonly sinceMs: number }[] = [];
   #refusing: ProducerCore | null = null;
@@ -37,7 +38,7 @@ export class ProducerPool {
 
   /** Number of cores. It grows only with the number of producers that send at the same time. */
   get size(): number {
-    return this.#busy.size + this.#idle.length;
+    return this.#cores.size;
   }
 
   /** One for each call whose messages have not all reached a core yet. */
@@ -71,28 +72,40 @@ export class ProducerPool {
   /** The caller must return the core with give() when everything that was sent with it has settled. */
   take(settings: ProducerSettings, selector: MessageQueueSelector): ProducerCore {
     if (this.#closed) return this.refusing;
-    const at = this.#idle.findLastIndex(({ core }) => core.settings === settings);
-    const core = this.#idle.splice(at, at < 0 ? 0 : 1)[0]?.core ?? this.#made(settings);
+    const core = this.#takeIdle(settings) ?? this.#added(settings);
     core.selector = selector;
-    this.#busy.add(core);
+    return core;
+  }
+
+  #takeIdle(settings: ProducerSettings): ProducerCore | undefined {
+    const at = this.#idle.findLastIndex(({ core }) => core.settings === settings);
+    if (at < 0) return undefined;
+    return (at === this.#idle.length - 1 ? this.#idle.pop() : this.#idle.splice(at, 1)[0])?.core;
+  }
+
+  #added(settings: ProducerSettings): ProducerCore {
+    const core = this.#made(settings);
+    this.#cores.add(core);
     return core;
   }
 
   give(core: ProducerCore): void {
-    this.#busy.delete(core);
     if (this.#closed) return;
     const nowMs = this.#io.clock.monotonicMs();
     this.#idle.push({ core, sinceMs: nowMs });
-    const [oldest] = this.#idle;
+    const oldest = this.#idle[0];
     if (oldest === undefined || (this.#idle.length <= MAX_IDLE_CORES && nowMs - oldest.sinceMs < MAX_IDLE_MS)) return;
     this.#idle.shift();
+    this.#cores.delete(oldest.core);
     void oldest.core.close();
   }
 
   /** Rejects further sends and waits until the others have settled, for up to deliveryTimeoutMs. */
   async close(): Promise<void> {
     this.#closed = true;
-    await Promise.all([...this.#busy, ...this.#idle.splice(0).map(({ core }) => core)].map((core) => core.close()));
+    this.#idle.length = 0;
+    await Promise.all(Array.from(this.#cores, (core) => core.close()));
+    this.#cores.clear();
   }
 
   #made(settings: ProducerSettings): ProducerCore {

@@ -1,3 +1,4 @@
+import type { RosterEntry } from '../../base/roster.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import type { ClientIo } from '../connections/link.ts';
 import type { KnownTopic, Router } from '../connections/router.ts';
@@ -30,6 +31,8 @@ export class ProducerTopic {
   readonly unrouted: UnroutedSends;
   /** The buffer share of the unrouted sends. */
   readonly share: BufferShare;
+  /** Among the topics of the producer that need turnEnded(). */
+  usedEntry: RosterEntry<ProducerTopic> | null = null;
   readonly #router: Router;
   readonly #owner: TopicOwner;
   readonly #newRotation: () => QueueRotation;
@@ -61,6 +64,8 @@ export class ProducerTopic {
 
   /** Takes over a newer route. @returns whether the route is known */
   refresh(): boolean {
+    if (this.known?.isReplaced === false) return true;
+
     const known = this.#router.topic(this.name);
     if (known === undefined) return this.known !== null;
     if (known !== this.known) this.#update(known);
@@ -79,6 +84,13 @@ export class ProducerTopic {
       rotation.update({ ...known, queues }, (queue) => this.#queue(queue));
     }
     if (before !== null && !sameQueues(before.queues, known.queues)) this.#owner.keysMoved();
+  }
+
+  /** As QueueRotation.turnEnded(). */
+  turnEnded(lingerMs: number, now: number): boolean {
+    let hasCurrent = false;
+    for (const rotation of this.rotations) if (rotation.turnEnded(lingerMs, now)) hasCurrent = true;
+    return hasCurrent;
   }
 
   /** Of all queues that any route has had. */

@@ -63,10 +63,12 @@ export class QueueRotation {
    * Called at the end of a turn, when batches are sent. If the in-flight window of the current queue is full, or its
    * batch lingers, the queue stays current and collects more messages.
    * @param now monotonic, ms
+   * @returns whether a queue stays current
    */
-  turnEnded(lingerMs: number, now: number): void {
+  turnEnded(lingerMs: number, now: number): boolean {
     const current = this.#current;
     if (current?.peek(lingerMs, now)) this.#current = null;
+    return this.#current !== null;
   }
 
   /** A queue of another group, for a batch that this group rejected; null if no other group is available. */

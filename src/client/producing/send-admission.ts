@@ -25,9 +25,14 @@ export function single(message: Message, pending: PendingMessage, arg?: unknown,
   return { message, pending, whole: null, sizeBytes: pending.sizeBytes, arg, oneWay };
 }
 
-/** The selector is asked when the wait is over. By then, the caller may have reused its message for the next send. */
+/**
+ * The selector is asked, and the bodies join a batch, when the wait is over. By then, the caller may have reused its
+ * message and buffer for the next send.
+ */
 function forWaiting(unplaced: Unplaced): Unplaced {
-  const { message, pending } = unplaced;
+  const { message, pending, whole } = unplaced;
+  for (const each of whole ?? [pending]) each.copyBody();
+
   const { buffer, byteOffset, length } = pending.body;
   const body = pending.isText ? message.body : Buffer.from(buffer, byteOffset, length);
   return { ...unplaced, message: withBody(message, body) };

@@ -104,7 +104,7 @@ export class SendBuffer {
   #timer: DeadlineTimer | null = null;
   #timerAt = Number.POSITIVE_INFINITY;
   #admitting = false;
-  #idle: (() => void)[] = [];
+  #idle: (() => void)[] | null = null;
 
   /** @param isShared false if the cluster has only one broker group, which may then use the whole buffer */
   constructor(clock: Clock, bounds: SendBufferBounds, isShared: () => boolean) {
@@ -197,7 +197,8 @@ export class SendBuffer {
 
   /** Calls back once all accepted messages have settled. */
   whenIdle(callback: () => void): void {
-    this.#idle.push(callback);
+    if (this.#idle === null) this.#idle = [callback];
+    else this.#idle.push(callback);
   }
 
   /** Resolves when all accepted messages have settled. */
@@ -239,11 +240,15 @@ export class SendBuffer {
     if (this.#admitting) return;
     this.#admitting = true;
     try {
-      for (const share of this.#lines) this.#admit(share);
+      if (this.#waiting > 0) for (const share of this.#lines) this.#admit(share);
     } finally {
       this.#admitting = false;
     }
-    if (this.idle) for (const resolve of this.#idle.splice(0)) resolve();
+
+    const callbacks = this.#idle;
+    if (callbacks === null || !this.idle) return;
+    this.#idle = null;
+    for (const callback of callbacks) callback();
   }
 
   #admit(share: BufferShare): void {
