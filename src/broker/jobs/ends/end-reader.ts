@@ -26,8 +26,9 @@ export interface EndReaderParts {
 }
 
 /**
- * Tells how one job has ended, or where it is. A result answers alone. Only a job without one is traced. Ids are in
- * upper case.
+ * Tells how one job has ended, or where it is. If the log has the job's result, that proves that it has finished. Only
+ * a job without one is *traced*: its batch and all references to it are looked up (`../trace.ts`). Ids are in upper
+ * case.
  */
 export class EndReader {
   readonly #parts: EndReaderParts;
@@ -67,8 +68,8 @@ export class EndReader {
     if (trace.sightings.length === 0 && trace.isComplete && trace.storedPosition < 0) return this.#absent(wantsResult);
 
     const mayRun = isUnfinished(state) && places.hasGroup(topic, group);
-    // A key can put such a job into a list of `after`, as the original of a duplicate. It has no result, but must be
-    // waited for.
+    // A job without `keepResult` can be in a list of `after`: add() returns it in place of a duplicate. It will have no
+    // result, but must be waited for.
     if (trace.resultGroup !== group && (wantsResult || !mayRun)) return { state: 'withoutResult' };
     if (mayRun) return this.#unfinished(trace, group, id);
 
@@ -86,8 +87,9 @@ export class EndReader {
   }
 
   /**
-   * A job whose result went early has usually left the log, too. A caller who wants the result may be asking all broker
-   * groups, and needs `absent`. The worker of a waiting job asks only the right one. It gets `unknown`, whose reason
+   * The answer for a job that this broker group does not have. If results were deleted before their time, it may have
+   * been such a job, and the answer gives that reason. A caller who wants the result may be asking all broker groups,
+   * and needs `absent` to go on. The worker of a waiting job asks only the right group. It gets `unknown`, whose reason
    * workers of all releases pass on.
    */
   #absent(wantsResult: boolean): EndOfJob {

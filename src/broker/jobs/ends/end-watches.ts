@@ -9,12 +9,18 @@ import type { Holdup, JobLocation, Places } from './places.ts';
 import { Rounds } from './rounds.ts';
 
 const MAX_READING = 8;
-/** If more jobs wait for a result, they hear of it only after apply, over several turns. */
+/**
+ * The most jobs that are told of a result as soon as it is proposed. If more wait for it, they hear of it only after
+ * apply, over several turns.
+ */
 const MAX_TOLD_EARLY = 64;
-/** Pauses between the reads of a job that could not be read, or has no place. */
+/** Bounds of the pause before a job is read again, if its read has failed or has found no place. The pause doubles. */
 const AGAIN = { firstMs: 100, maxMs: 15_000 } as const;
 
-/** `unfinished` is told once at most. The others end the watch; `unknown` means that it cannot go on. */
+/**
+ * What a watch tells its listeners. `unfinished` is told once at most, when the job was first found. The other two end
+ * the watch. `unknown` means that the watch cannot go on, for example because the leadership has ended.
+ */
 export type News = 'unfinished' | 'ended' | 'unknown';
 /** It may be called before watch() returns. */
 export type Listener = (news: News) => void;
@@ -60,18 +66,27 @@ const UNREAD = { place: null, isUnfinished: false, readAtMs: 0, pauseMs: 0 } as 
 const keyOf = ({ id }: TopicState, group: string, msgId: string): string => `${id} ${msgId} ${group}`;
 
 /**
- * Tells when jobs of this broker group end. A result reports itself. All other ends are found by comparing the jobs'
- * places with the state, so no path of removal, expiry or reset has to know of watches. Their owners bound their
- * number.
+ * Tells listeners when jobs of this broker group end. A result is reported at once, through finished(). All other ends
+ * are found by comparing each job's place with the state again and again (`rounds.ts`), so the code for removals,
+ * expiry and resets need not know of watches. This class has no limit: its callers bound the number of their watches.
  */
 export class EndWatches {
-  /** Checkpoints behind which a watched job has waited in its group's order. */
+  /**
+   * The checkpoints of jobs that block a watched job, because their group has an order and they come first. If such a
+   * job sleeps, it may be waiting for the very job that it blocks. `../flows/sleepers.ts` searches for that deadlock,
+   * and this set spares it the search for all other sleeping jobs.
+   *
+   * #visit() adds a checkpoint whenever it finds a watched job behind one. Nothing removes it: an entry goes when its
+   * checkpoint has ended and is garbage collected. An outdated entry only costs a search.
+   */
   readonly aheadOfWatched: WeakSet<Checkpoint> = new WeakSet();
   readonly #context: BrokerContext;
   readonly #ends: EndReader;
   readonly #places: Places;
+  /** One for each watched job. It goes when the job ends, when its last listener leaves, or with the leadership. */
   readonly #watches = new Map<string, Watch>();
   readonly #rounds: Rounds<Watch>;
+  /** The watches whose jobs must be looked up in the log. Up to MAX_READING loops take them out and read. */
   readonly #unread = new Set<Watch>();
   #reading = 0;
 
@@ -171,7 +186,7 @@ export class EndWatches {
       const finding = await this.#ends.read(watch.topic, watch.group, watch.msgId, false).catch(unlessAssertion);
       if (finding !== undefined) this.#found(watch, finding);
       else if (watch.pauseMs < AGAIN.maxMs) this.#readLater(watch);
-      // A client's own request then meets the error, and reports it.
+      // The read has failed for long. The watch ends, so that the client's next request meets the error and reports it.
       else this.#end(watch, 'unknown');
       if (scheduler.shouldYield()) await scheduler.pause('request');
     }

@@ -16,7 +16,9 @@ export type JobLocation =
 /** The checkpoint that keeps a job from ending. */
 export interface Holdup {
   readonly checkpoint: Checkpoint;
-  /** It is that of an earlier job that must end first in the group's order, and not the job's own. */
+  /**
+   * false: the checkpoint is the job's own. true: it is that of an earlier job, which the group's order lets end first.
+   */
   readonly isAhead: boolean;
 }
 
@@ -28,7 +30,10 @@ export interface PlaceParts {
   readonly readership: Readership;
 }
 
-/** Finding the place of a job needs the disk. Whether the job is still there can be told from the state alone. */
+/**
+ * The *place* of an unfinished job is its offset, timer or open transaction. Finding it needs reads of the log. This
+ * class tells from the state alone whether a job is still at a known place, so that waiting costs no reads.
+ */
 export class Places {
   readonly #parts: PlaceParts;
 
@@ -68,14 +73,17 @@ export class Places {
     if (popped === undefined) return null;
 
     const own = popped.checkpointWith(offset);
-    // It may have begun before the group got its order.
+    // A job that runs is not blocked, even behind an earlier one: it may have begun before the group got its order.
     const isRunning = own?.isHeld === true && own.invisibleUntilMs > context.replica.logTimeMs();
     const first = pops.orders.isByQueue(group, queue.topic) ? popped.first() : KeyIndex.of(popped)?.aheadOf(offset);
     if (!isRunning && first && first.firstLeft() < offset) return { checkpoint: first, isAhead: true };
     return own === undefined ? null : { checkpoint: own, isAhead: false };
   }
 
-  /** A group that is marked but not registered gets its jobs when its first worker starts. */
+  /**
+   * Whether the group will get the topic's jobs. That includes a group for which a producer has sent `jobQueueMark`,
+   * although no worker has started yet.
+   */
   hasGroup(topic: TopicState, group: string): boolean {
     return this.#parts.context.state.notes.isMarked(group, topic.id) || this.#parts.readership.reads(group, topic);
   }

@@ -6,7 +6,7 @@ import type { BrokerStateMachine } from '../../state/state-machine.ts';
 import { propertiesOf, propertyOf } from '../trace.ts';
 import type { JobLocation } from './places.ts';
 
-/** Of each generation of places, and of results: 32,768 places. */
+/** The size of one generation of a cache. A place counts as JOB_BYTES, so a generation has 32,768 of them. */
 const MAX_BYTES = 8 * 1024 * 1024;
 const JOB_BYTES = 256;
 
@@ -51,8 +51,9 @@ class Generations<T> {
 }
 
 /**
- * The jobs with `keepResult` that the leader has lately stored or was asked for. It may forget any of them. It forgets
- * all at a trim or a reset of offsets, so that it never gives another answer than the log would.
+ * A cache of the places and results of jobs with `keepResult`, at the leader. A job enters it when apply stores it, or
+ * when it is traced. The cache may forget any job. It forgets all at a trim or a reset of offsets, so that it never
+ * gives another answer than the log would.
  */
 export class RecentJobs {
   readonly #state: BrokerStateMachine;

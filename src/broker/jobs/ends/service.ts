@@ -18,15 +18,16 @@ import { RecentJobs } from './recent-jobs.ts';
  *
  * ## One job and its waiters
  *
- * Job A has `keepResult`, and a caller waits for its outcome. Job B has A in its list `after`: A is a *part* of B.
+ * Job A has `keepResult`, and a caller waits for its outcome. Job B has A in its list `after`: A is a *part* of B. Both
+ * are added at 12:00. A gets offset 40 in queue 0 of `resize`, which is its *place*, and its worker needs a minute.
  *
  *  1. Add. When apply appends A to its queue, this file (`service.ts`) passes it to `recent-jobs.ts`, a bounded cache
  *     of the places and results of jobs. A delayed or transactional job enters the cache when it is first traced.
  *  2. Ask. The caller sends `jobOutcomes` (`client/results/outcome.ts`). `outcomes.ts` serves it, and asks
  *     `end-reader.ts`. That uses the cache if it has A's result, or a place at which A still is; `places.ts` checks a
  *     place against the state, without a read. Otherwise it searches the log for a result, and then traces A.
- *  3. Watch. A is unfinished, so the request waits for up to 2 s, and the client then repeats it. `end-watches.ts` has
- *     one watch for A, however many requests and jobs wait for it.
+ *  3. Watch. A's group has not finished offset 40, so the request waits for up to 2 s, and the client then repeats it.
+ *     `end-watches.ts` has one *watch* for A, however many requests and jobs wait for it.
  *  4. Look. A worker pops B, and needs the ends of its parts (`client/results/earlier-jobs.ts`). Only this *look* lets
  *     B start. The delivery brings them if the cache has them (`../flows/looks.ts`). Otherwise the worker asks with the
  *     request of step 2, but without waiting. A is unfinished, so the worker returns B, and B *sleeps*: its checkpoint
@@ -36,10 +37,10 @@ import { RecentJobs } from './recent-jobs.ts';
  *     step 3. For another group, `../flows/remote-watches.ts` asks A's leader by datagram, again and again because
  *     datagrams get lost. There `../flows/remote-questions.ts` joins the watch, and answers. If a client asks for B's
  *     state meanwhile, `../flows/wait-reports.ts` counts the unfinished parts with the same watches.
- *  6. End. A's worker writes the result. Once that is applied, `finished()` ends the watch, and caches the result if
- *     A is still in the cache. No other end is reported: not a dead letter, a removal or an expiry. So `rounds.ts`
- *     visits all watches at a bounded rate, and a job that has left its place is looked up again. It has either ended
- *     or got a new place.
+ *  6. End. At 12:01, A's worker writes the result. Once that is applied, `finished()` ends the watch, and caches the
+ *     result if A is still in the cache. No other end is reported: not a dead letter, a removal or an expiry. So
+ *     `rounds.ts` visits all watches at a bounded rate. Had A become a dead letter, a visit would find offset 40 done,
+ *     and look A up again. A job that has left its place has either ended or got a new one.
  *  7. Wake. The waiting request is answered with A's end, and a datagram goes to each leader that has asked. When all
  *     parts of B have ended, `../flows/wakes.ts` proposes `popWake`, which makes B due. A worker then looks again.
  *     If A was B's last part, B is woken as soon as A's result is proposed, and a parked pop takes it in the same write
