@@ -32,7 +32,7 @@ export function paddedBytes(dataBytes: number): number {
 }
 
 /**
- * Writes an entry's header and body at `at`. sealEntries() adds the log time, the chain and the header's checksum
+ * Writes an entry's header and body at `at`. completeHeaders() adds the log time, the chain and the header's checksum
  * later, because all entries of a group have the log time of the newest one.
  */
 export function writeEntry(
@@ -60,7 +60,7 @@ export function writeEntry(
  * Completes the headers of all entries in [at, end).
  * @returns the last header's checksum, with which the next group continues the chain
  */
-export function sealEntries(
+export function completeHeaders(
   into: Uint8Array,
   at: number,
   end: number,

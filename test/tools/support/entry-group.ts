@@ -1,4 +1,4 @@
-import { sealEntries, writeEntry, writeGroupHeader } from '../../../src/log/group-codec.ts';
+import { completeHeaders, writeEntry, writeGroupHeader } from '../../../src/log/group-codec.ts';
 import { BLOCK_BYTES, ENTRY_HEADER_BYTES, GROUP_HEADER_BYTES } from '../../../src/log/layout.ts';
 
 interface OneEntry {
@@ -22,7 +22,7 @@ export function entryGroup(one: OneEntry): { readonly bytes: Uint8Array; readonl
   const entry = { ...one, ...common, position: position + GROUP_HEADER_BYTES, topicId: 1, queueId: 0 };
   const dataBytes = GROUP_HEADER_BYTES + ENTRY_HEADER_BYTES + body.length;
   writeEntry(bytes, GROUP_HEADER_BYTES, entry);
-  const checksum = sealEntries(bytes, GROUP_HEADER_BYTES, dataBytes, common.logTimeMs, previousChecksum);
+  const checksum = completeHeaders(bytes, GROUP_HEADER_BYTES, dataBytes, common.logTimeMs, previousChecksum);
   const header = {
     ...common,
     firstIndex: index,

@@ -8,7 +8,7 @@ import {
   newEntryView,
   readEntry,
   readGroupHeader,
-  sealEntries,
+  completeHeaders,
   writeEntry,
 } from '../../../../../src/log/group-codec.ts';
 import { BLOCK_BYTES, GROUP_HEADER_BYTES } from '../../../../../src/log/layout.ts';
@@ -39,7 +39,7 @@ function forge(group: Uint8Array): void {
   const bodyChecksum = crc32(body.subarray(4));
   writeU32(body, 0, bodyChecksum);
   writeEntry(group, GROUP_HEADER_BYTES, { ...entry, body, bodyChecksum });
-  sealEntries(group, GROUP_HEADER_BYTES, dataBytes, logTimeMs, previousChecksum);
+  completeHeaders(group, GROUP_HEADER_BYTES, dataBytes, logTimeMs, previousChecksum);
 }
 
 export const OF_STORAGE: Readonly<Record<string, Fault>> = {
