@@ -22,7 +22,7 @@ export async function beginBacklog(endpoints: string[]): Promise<void> {
 }
 
 /**
- * Extends the log of a stopped replica to `segments` sealed segments, in seconds where ten jobs a second would take
+ * Extends the log of a stopped replica to `segments` closed segments, in seconds where ten jobs a second would take
  * days. As at that rate, each job of 200 bytes takes three write groups: its own, and two no-ops in place of another
  * consumer group's pop and acknowledgement.
  * @returns the number of jobs

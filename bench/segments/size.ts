@@ -6,7 +6,7 @@ import { MIB, print, steadyJobs, until, usedBytes } from './support.ts';
 
 const SEGMENT_BYTES = 16 * MIB;
 
-/** Runs jobs on three replicas until a segment is sealed, and divides the files of one replica by the jobs. */
+/** Runs jobs on three replicas until a segment is closed, and divides the files of one replica by the jobs. */
 export async function measureSize(dir: string, load: { readonly rate: number; readonly size: number }): Promise<void> {
   await using cluster = await LocalCluster.start({ dir, settings: { segmentBytes: SEGMENT_BYTES } });
   await using client = new LedgerClient({ endpoints: cluster.endpoints });
@@ -15,7 +15,7 @@ export async function measureSize(dir: string, load: { readonly rate: number; re
   let jobs = 0;
   {
     await using _ = await steadyJobs(client, load, () => void jobs++);
-    await until('a sealed segment', async () => (await endPosition()) > SEGMENT_BYTES + MIB / 8, 250);
+    await until('a closed segment', async () => (await endPosition()) > SEGMENT_BYTES + MIB / 8, 250);
   }
   const logBytes = (await endPosition()) / jobs;
   const metrics = async (): Promise<string> => (await fetch(`${replica.adminUrl}/metrics`)).text();

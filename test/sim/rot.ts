@@ -253,18 +253,18 @@ export class Rot {
 
   /**
    * Picks a few committed groups of which another disk has an intact copy.
-   * @param sealed of a completed segment, up to its end
+   * @param closed of a completed segment, up to its end
    */
-  #stretch(victim: SimReplica, sealed: boolean): Stretch | null {
+  #stretch(victim: SimReplica, closed: boolean): Stretch | null {
     const { disk } = victim.process;
     const segments = disk.paths(LOG).filter((path) => /\/\d{20}$/.test(path));
-    const usable = sealed ? segments.filter((_, at) => holdsGroups(disk, segments[at + 1])) : segments;
+    const usable = closed ? segments.filter((_, at) => holdsGroups(disk, segments[at + 1])) : segments;
     if (usable.length === 0) return null;
     const path = this.#prng.pick(usable);
     const groups = this.#committedGroups(victim, path);
     if (groups.length === 0) return null;
     const first = this.#prng.between(0, groups.length - 1);
-    const last = sealed ? groups.length - 1 : Math.min(groups.length - 1, first + this.#prng.between(0, 3));
+    const last = closed ? groups.length - 1 : Math.min(groups.length - 1, first + this.#prng.between(0, 3));
     const position = (groups[first] as Stretch).position;
     const end = (groups[last] as Stretch).position + (groups[last] as Stretch).sizeBytes;
     const stretch = { path, position, sizeBytes: end - position };

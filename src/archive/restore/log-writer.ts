@@ -35,7 +35,7 @@ export function* runsOf(groups: readonly ArchivedGroup[], maxBytes: number): Gen
 }
 
 /**
- * Writes the CommitLog of a replica without Raft, as a follower would, and compresses its sealed segments. All methods
+ * Writes the CommitLog of a replica without Raft, as a follower would, and compresses its closed segments. All methods
  * reject with a DiskError.
  */
 export class LogWriter {

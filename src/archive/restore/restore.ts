@@ -164,7 +164,7 @@ async function beginOrContinue({ io: { disk }, config, source, plan, isToEnd }: 
     );
 
   await disk.mkdir(dataDir);
-  // A replica needs two free segments as its reserve. The size of sealed segments is unknown until they are compressed.
+  // A replica needs two free segments as its reserve. The size of closed segments is unknown until they are compressed.
   const neededBytes = Math.min(plan.endPosition - plan.start, segmentBytes) + 2 * segmentBytes;
   const { freeBytes } = await disk.space(dataDir);
   if (freeBytes < neededBytes)

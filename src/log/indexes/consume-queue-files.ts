@@ -143,8 +143,8 @@ export class QueueFiles {
   #directoryMade: boolean;
   #namesUnsynced: boolean;
   #hasSurplus = false;
-  /** First unit of a file that takes no more units; see sealNewest(). */
-  #sealed = -1;
+  /** First unit of a file that takes no more units; see rollOver(). */
+  #rolledOver = -1;
   end: number;
 
   constructor(
@@ -257,7 +257,7 @@ export class QueueFiles {
 
     for (let done = 0; done < units.length;) {
       const last = this.#starts.at(-1);
-      const isNew = last === undefined || last === this.#sealed || this.end - last >= this.#unitsPerFile;
+      const isNew = last === undefined || last === this.#rolledOver || this.end - last >= this.#unitsPerFile;
       const start = isNew ? this.end : last;
       const capacity = (this.#unitsPerFile - (this.end - start)) * UNIT;
       const part = units.subarray(done, Math.min(units.length, done + capacity));
@@ -319,7 +319,7 @@ export class QueueFiles {
     assert(end <= this.end, 'truncating forwards');
 
     this.end = Math.max(end, this.first);
-    this.#sealed = -1;
+    this.#rolledOver = -1;
     while (this.#starts.length > 0 && (this.#starts.at(-1) as number) >= end) {
       const newest = this.#starts.pop() as number;
       await this.#removeFile(newest);
@@ -338,8 +338,8 @@ export class QueueFiles {
   }
 
   /** The next write begins a new file, so that this one can be removed some day. It must have units. */
-  sealNewest(): void {
-    this.#sealed = this.newestFileStart;
+  rollOver(): void {
+    this.#rolledOver = this.newestFileStart;
   }
 
   async removeOldestFile(): Promise<void> {

@@ -16,7 +16,7 @@ const SCAN_UNITS = 100;
 /** Number of readers of old units whose next position is cached, so that they need no new search for each block. */
 const MAX_CURSORS = 8;
 /**
- * A newest file with at most this many units is neither sealed nor removed. It takes one block, and a new file would
+ * A newest file with at most this many units is neither rolled over nor removed. It takes one block, and a new file would
  * take one, too.
  */
 const SMALL_FILE_UNITS = 100;
@@ -242,7 +242,7 @@ export class StoredConsumeQueue implements ConsumeQueue {
 
   /**
    * Removes files whose units are all before `position`. A slow queue would take months to fill its newest file, and
-   * each start reads that file. So it is sealed when half of its units are before `position`, as after a relocation of
+   * each start reads that file. So it is rolled over when half of its units are before `position`, as after a relocation of
    * its timers.
    */
   async trimBefore(position: number): Promise<void> {
@@ -264,7 +264,7 @@ export class StoredConsumeQueue implements ConsumeQueue {
 
     const middle = Math.floor((files.first + files.end - 1) / 2);
     this.#halfPosition = await this.#fieldAt(middle, QueueUnit.position);
-    if (this.#halfPosition < position) files.sealNewest();
+    if (this.#halfPosition < position) files.rollOver();
   }
 
   /** Finds the offsets that the queue covers from its first and last unit. Reads those that are not given. */

@@ -166,7 +166,7 @@ export async function recoverFiles(
  * @param position the log is committed up to here
  */
 async function compressRepaired(compressor: Compressor, position: number): Promise<void> {
-  compressor.sealBefore(position - 1);
+  compressor.markClosedBefore(position - 1);
   await compressor.settled();
   await compressor.stop();
 }
@@ -204,7 +204,7 @@ async function settleEnd(
   verifyFrom: LogBoundary,
   end: RecoveredEnd,
 ): Promise<RecoveryReport> {
-  // A log that lost its end may go on in segments that were sealed.
+  // A log that lost its end may go on in segments that were closed.
   for (const base of store.bases) {
     if (base + segmentBytes > end.endPosition) await store.expand(base);
   }

@@ -35,7 +35,7 @@ export interface RecoveryInput {
   readonly unsyncedTailLost: boolean;
   /** An operator accepted the end of the log as it is, so a log that ends before its checkpoint is not damaged. */
   readonly endAccepted: boolean;
-  /** Summaries of sealed segments from an earlier run; null: none. */
+  /** Summaries of closed segments from an earlier run; null: none. */
   readonly summaries: SegmentSummaries | null;
   /** Repairs the log after `from` with data from peers, or rejects. Without it damage is refused. */
   repair?(from: LogCursor, damage: LogCorrupt): Promise<void>;
@@ -301,7 +301,7 @@ class Recovery {
   }
 
   /**
-   * Skips a sealed segment before the checkpoint if its summary is stored. The first groups of this and the next
+   * Skips a closed segment before the checkpoint if its summary is stored. The first groups of this and the next
    * segment must have the chain checksums in the summary, which proves that the summary describes this log. Damage
    * inside is found when it is read.
    * @returns false when the segment's headers must be read

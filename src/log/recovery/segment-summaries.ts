@@ -9,7 +9,7 @@ import { segmentBase, segmentName } from '../segments/segment.ts';
 import type { SegmentStore } from '../segments/segment-store.ts';
 import { readWhatCan } from './group-walk.ts';
 
-/** Summary of a sealed segment whose entries are all committed. With it a start need not read the group headers. */
+/** Summary of a closed segment whose entries are all committed. With it a start need not read the group headers. */
 export interface SegmentSummary extends GroupSummary {
   readonly base: number;
   /** Chain checksum before its first group. */

@@ -41,7 +41,7 @@ export class SegmentForms {
   }
 
   /**
-   * Runs work that creates or deletes files of sealed segments, while no files are exchanged. It does not wait for a
+   * Runs work that creates or deletes files of closed segments, while no files are exchanged. It does not wait for a
    * file to be filled.
    */
   exclusive<T>(work: () => Promise<T>): Promise<T> {

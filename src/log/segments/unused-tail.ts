@@ -12,7 +12,7 @@ const READ_BYTES = 64 * 1024;
 /** The shortest unused tail. A full segment has the header of its last group within this many bytes of its end. */
 export const minTailBytes = (segmentBytes: number): number => Math.min(2 * LARGEST_GROUP_BYTES, segmentBytes / 2);
 
-/** @param base position of a sealed segment in `source` */
+/** @param base position of a closed segment in `source` */
 export async function hasUnusedTail(source: ByteSource, base: number, segmentBytes: number): Promise<boolean> {
   const end = base + segmentBytes;
   const buffer = new Uint8Array(READ_BYTES);

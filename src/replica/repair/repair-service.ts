@@ -201,7 +201,7 @@ export class RepairService {
     this.#view = { verifier: log.verifier, committedIndex: lastIndex, lastIndex, givenIndex, isNeeded };
 
     log.onDamage = (damage) => this.#onDamage(damage);
-    log.compressor.onDamage = (fromPosition, toPosition) => this.#repairSealed(fromPosition, toPosition);
+    log.compressor.onDamage = (fromPosition, toPosition) => this.#repairClosed(fromPosition, toPosition);
 
     this.#compared = this.#comparer(log);
     this.#scrub = new Scrub({
@@ -313,7 +313,7 @@ export class RepairService {
    * Without a good copy, the segment just stays uncompressed: no reader needs its bytes yet.
    * @returns whether anything was repaired
    */
-  async #repairSealed(fromPosition: number, toPosition: number): Promise<boolean> {
+  async #repairClosed(fromPosition: number, toPosition: number): Promise<boolean> {
     if (this.#stopped) return false;
 
     const before = this.#repair.counts.repairs;

@@ -84,7 +84,7 @@ const QUOTA_SHARE = 0.05;
  *    (`log/compression`).
  *
  * Without steps, consuming is the way out. Workers write mostly padding, which is compressed away when their segment is
- * sealed. So all work goes on to the end of the open segment if the last part of the reserve is left then. Stopping
+ * closed. So all work goes on to the end of the open segment if the last part of the reserve is left then. Stopping
  * earlier would keep the padding for ever.
  */
 export class DiskGuard implements Deadline, Lifecycle {

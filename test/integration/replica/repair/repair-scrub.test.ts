@@ -120,7 +120,7 @@ describe('the pace of the scrub', () => {
     expect(scrub.passes).toBe(1);
   });
 
-  test('a segment is verified soon after it is sealed', async () => {
+  test('a segment is verified soon after it is closed', async () => {
     const { own, peer, repair } = await startedAt(0);
     await sleep(own.clock, 10_000);
     const more = Math.ceil(SMALL_SEGMENT_BYTES / BODY_BYTES) + 1;
@@ -141,7 +141,7 @@ describe('the pace of the scrub', () => {
     }
   }
 
-  test('a sealed segment is verified slowly after its compression, and at the full rate once the next one is half full', async () => {
+  test('a closed segment is verified slowly after its compression, and at the full rate once the next one is half full', async () => {
     const { own, peer, scrub } = await startedAt(0);
     await grow([peer, own], 1.1);
     await sleep(own.clock, 60_000);

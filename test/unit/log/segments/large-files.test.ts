@@ -31,8 +31,8 @@ function stallRemoval(disk: MemoryDisk, path: string) {
   return { reached: reached.promise, go: released.resolve };
 }
 
-/** A log whose first segment is sealed. `steps` gets what then happens to that file, and when. */
-async function sealed(world = newDisk()) {
+/** A log whose first segment is closed. `steps` gets what then happens to that file, and when. */
+async function withClosedSegment(world = newDisk()) {
   const opened = await openLog(world, { segmentBytes: SEGMENT_BYTES });
   for (let n = 0; opened.log.endPosition <= SEGMENT_BYTES + 8192; n++) await appendDurable(opened, n, 100);
   const steps: { operation: string; atMs: number }[] = [];
@@ -46,7 +46,7 @@ async function sealed(world = newDisk()) {
 }
 
 test('the raw file of a compressed segment is freed in steps with pauses, after its name is gone for good', async () => {
-  const { world, log, steps } = await sealed();
+  const { world, log, steps } = await withClosedSegment();
   const entries = await entriesOf(log);
   log.compressBefore(log.lastIndex);
   await new Promise<void>((resolve) => void world.clock.setTimer(5_000, resolve));
@@ -62,7 +62,7 @@ test('the raw file of a compressed segment is freed in steps with pauses, after 
 });
 
 test('a stop does not wait for the remaining steps', async () => {
-  const { world, log, steps } = await sealed();
+  const { world, log, steps } = await withClosedSegment();
   log.compressBefore(log.lastIndex);
   while (steps.length < 3) await new Promise<void>((resolve) => void world.clock.setTimer(5, resolve));
   await log.compressor.stop();
@@ -70,7 +70,7 @@ test('a stop does not wait for the remaining steps', async () => {
 });
 
 test('a repair that waits for the compressor gets the space of the raw file without pauses', async () => {
-  const { world, log, steps } = await sealed();
+  const { world, log, steps } = await withClosedSegment();
   log.compressBefore(log.lastIndex);
   await log.compressor.settled();
   expect(steps).toHaveLength(5);
@@ -78,7 +78,7 @@ test('a repair that waits for the compressor gets the space of the raw file with
 });
 
 test('a trim frees its files in steps, and ends when they are freed', async () => {
-  const { world, log, steps } = await sealed();
+  const { world, log, steps } = await withClosedSegment();
   // Preparing the next segment also syncs the directory.
   await sleep(world.clock, 1_000);
   await log.trimTo(SEGMENT_BYTES);
@@ -92,7 +92,7 @@ test('a trim frees its files in steps, and ends when they are freed', async () =
 });
 
 test('entries become durable while a trim deletes files', async () => {
-  const { world, opened, log } = await sealed();
+  const { world, opened, log } = await withClosedSegment();
   const removal = stallRemoval(world.disk, FIRST_SEGMENT);
   const trimmed = log.trimTo(SEGMENT_BYTES);
   await removal.reached;
@@ -111,7 +111,7 @@ test('a trim does not shorten a file that is being read', async () => {
     const file = await open(path, options);
     return path === FIRST_SEGMENT ? { ...file, read: (into, at) => mayRead.then(() => file.read(into, at)) } : file;
   };
-  const { log } = await sealed(world);
+  const { log } = await withClosedSegment(world);
   const trimmed = Promise.withResolvers<void>();
   mayRead = trimmed.promise;
   const read = log.readCold(new Uint8Array(BLOCK_BYTES), SEGMENT_BYTES / 2);
@@ -121,7 +121,7 @@ test('a trim does not shorten a file that is being read', async () => {
 });
 
 test('a reset during a trim keeps its files, although they have the names of the deleted ones', async () => {
-  const { world, opened, log } = await sealed();
+  const { world, opened, log } = await withClosedSegment();
   const removal = stallRemoval(world.disk, FIRST_SEGMENT);
   const trimmed = log.trimTo(SEGMENT_BYTES);
   await removal.reached;
@@ -134,7 +134,7 @@ test('a reset during a trim keeps its files, although they have the names of the
 });
 
 test('a file that a trim cannot delete poisons the log', async () => {
-  const { world, opened, log } = await sealed();
+  const { world, opened, log } = await withClosedSegment();
   world.disk.fault = ({ operation }) => (operation === 'remove' ? 'EIO' : null);
   await expect(log.trimTo(SEGMENT_BYTES)).rejects.toBeInstanceOf(LogPoisoned);
   expect(opened.errors).toHaveLength(1);

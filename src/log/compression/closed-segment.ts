@@ -49,7 +49,7 @@ export async function compressedShare(source: ByteSource, base: number, segmentB
 }
 
 /**
- * The verified groups of a sealed segment. The first group of the next segment proves that no group is missing at the
+ * The verified groups of a closed segment. The first group of the next segment proves that no group is missing at the
  * end. Each part is valid until the next one is taken.
  * @throws LogCorrupt
  */
