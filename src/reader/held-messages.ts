@@ -13,15 +13,15 @@ export interface HeldMessage {
 
 /**
  * The committed messages that wait behind an undecided transaction in one state. They are in no queue, so no replay of
- * the log finds them. Those of a key come in the order of their line.
+ * the log finds them. Those of a key come in the order of their waitlist.
  */
 export async function* heldMessages(
   state: BrokerStateMachine,
   batches: StoredBatches,
   isWanted: (topic: TopicState) => boolean,
 ): AsyncGenerator<HeldMessage> {
-  for (const line of state.transactions.lines.all()) {
-    for (const half of line.halves) {
+  for (const waitlist of state.transactions.waitlists.all()) {
+    for (const half of waitlist.halves) {
       const topic = state.topics.withId(half.topicId);
       if (half.isHeld !== true || topic === undefined || !isWanted(topic)) continue;
 

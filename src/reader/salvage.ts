@@ -56,8 +56,8 @@ export class Salvage {
 
   /** Half messages without an outcome at the end of the log. */
   get openTransactions(): number {
-    const { halfMessages, lines } = this.#last.transactions;
-    return halfMessages.size - lines.heldCount;
+    const { halfMessages, waitlists } = this.#last.transactions;
+    return halfMessages.size - waitlists.heldCount;
   }
 
   async *read(hooks: ReplayHooks = {}): AsyncGenerator<FoundBatch> {

@@ -1,4 +1,4 @@
-/** A committed message, and those ahead of it in the line of its key that the database had not committed before. */
+/** A committed message, and those ahead of it in the waitlist of its key that the database had not committed before. */
 export interface Pass {
   readonly passing: string;
   readonly passed: readonly string[];

@@ -202,7 +202,7 @@ export async function expectLevel14In(dataDir: string, { lastJobToken }: Level14
   expectRetentionIn(state);
   expectJobsIn(state);
   expect(state.imports.pack()).toHaveLength(1);
-  expect([...state.transactions.lines.all()]).toMatchObject([{ halves: { length: LINE.length }, heldCount: 1 }]);
+  expect([...state.transactions.waitlists.all()]).toMatchObject([{ halves: { length: LINE.length }, heldCount: 1 }]);
   expect(lastJobToken).toBeGreaterThan(state.appliedIndex);
 }
 

@@ -119,7 +119,7 @@ export class Level14Entries extends Level13Entries {
       this.row(third, { topicId, messageIndex: WHOLE_BATCH }),
     ]);
 
-    const [line] = this.machine.transactions.lines.all();
+    const [line] = this.machine.transactions.waitlists.all();
     expect(line?.halves.map(({ transaction }) => transaction)).toEqual([first, third, second]);
     expect(line?.heldCount).toBe(1);
   }

@@ -341,7 +341,7 @@ export class DiagnosisService {
     for (const { last, count } of observations.discarded.current()) tallyOf(last).discarded = count;
     const intervalMs = state.setting('transactionCheckIntervalMs');
     const nowMs = replica.logTimeMs();
-    const { lines } = state.transactions;
+    const { waitlists } = state.transactions;
     // A copy, because producers could add transactions as fast as a paused loop passes over them.
     for (const half of [...state.transactions.halfMessages.all()]) {
       const tally = tallyOf(half);
@@ -350,7 +350,7 @@ export class DiagnosisService {
       if (half.isHeld === true) continue;
 
       // A transaction that holds others up is missed from then on, however long its first check may wait.
-      const held = lines.heldUpBy(half);
+      const held = waitlists.heldUpBy(half);
       const missedMs = held > 0 ? half.storedMs : half.nextCheckMs - half.checks * intervalMs;
       const isOverdue = (half.checks > 0 || held > 0) && nowMs - missedMs >= UNANSWERED_MS;
       if (half.checks === 0 && !isOverdue) continue;

@@ -128,7 +128,7 @@ export class SealService implements Deadline, Lifecycle {
     const keyed = open.find(({ keyHash, dueMs }) => keyHash !== undefined || dueMs !== undefined);
     if (keyed === undefined) return;
 
-    const first = transactions.lines.firstFor(keyed);
+    const first = transactions.waitlists.firstFor(keyed);
     const what = first.keyHash === undefined ? 'a delay' : 'an ordering key';
     const cause = `transaction ${formatTransactionId({ ...first, brokerName })} of producer group ${first.producerGroup} has ${what}, and is still open`;
     throw new LedgerError('IN_PROGRESS', `${cause}: let it end, or decide it with \`ledgermq transaction\``);

@@ -4,21 +4,21 @@ import type { BrokerContext } from '../../context.ts';
 import type { Deadline } from '../../requests/deadlines.ts';
 import type { PendingCommands, Proposed } from '../../requests/proposals/pending-commands.ts';
 import type { HalfMessage } from './state/half-messages.ts';
-import type { Line } from './state/key-lines.ts';
+import type { Waitlist } from './state/waitlists.ts';
 import { referenceOfCommit } from './state/transactions.ts';
 
 /** Delay before a failed proposal is repeated. */
 const RETRY_MS = 100;
 
 /**
- * Places held messages (`state/key-lines.ts`) when it is their turn, at the leader. The units of a queue are in log
+ * Places held messages (`state/waitlists.ts`) when it is their turn, at the leader. The units of a queue are in log
  * order, so the reference of the first commit cannot be used later. The commit is proposed again, with a new one.
  */
 export class HeldCommits {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
-  /** Lines that may begin with a held message. */
-  readonly #due = new Set<Line>();
+  /** Waitlists that may begin with a held message. */
+  readonly #due = new Set<Waitlist>();
   #isProposing = false;
   readonly #retry: Deadline = { dueMs: 0, slot: -1, due: () => this.propose() };
   /** By transaction: the request that waits for its message to be placed. */
@@ -29,9 +29,9 @@ export class HeldCommits {
     this.#commands = commands;
   }
 
-  /** The line may have another first message now. */
-  changed(line: Line): void {
-    if (line.halves[0]?.isHeld === true) this.#due.add(line);
+  /** The waitlist may have another first message now. */
+  changed(waitlist: Waitlist): void {
+    if (waitlist.halves[0]?.isHeld === true) this.#due.add(waitlist);
   }
 
   /**
@@ -61,7 +61,7 @@ export class HeldCommits {
   /** One entry is in flight at a time. */
   propose(): void {
     if (this.#due.size === 0 || this.#isProposing || this.#retry.slot >= 0) return;
-    const { halves, lines } = this.#takeTurns();
+    const { halves, waitlists } = this.#takeTurns();
 
     let left = halves.length;
     let hasFailed = false;
@@ -71,7 +71,7 @@ export class HeldCommits {
       this.#isProposing = false;
       if (!this.#context.leadership.ready) return;
 
-      for (const line of lines) this.changed(line);
+      for (const waitlist of waitlists) this.changed(waitlist);
       if (hasFailed) this.#context.deadlines.set(this.#retry, RETRY_MS);
       else this.propose();
     };
@@ -91,23 +91,23 @@ export class HeldCommits {
     for (const waiting of this.#waiting.values()) this.#answerNow(waiting);
   }
 
-  /** The held messages at the heads of due lines, as many as fit into an entry. */
-  #takeTurns(): { readonly halves: HalfMessage[]; readonly lines: Line[] } {
+  /** The held messages at the heads of due waitlists, as many as fit into an entry. */
+  #takeTurns(): { readonly halves: HalfMessage[]; readonly waitlists: Waitlist[] } {
     const { halfMessages } = this.#context.state.transactions;
     const halves: HalfMessage[] = [];
-    const lines: Line[] = [];
+    const waitlists: Waitlist[] = [];
 
-    for (const line of this.#due) {
+    for (const waitlist of this.#due) {
       if (halves.length === MAX_OUTCOMES) break;
-      this.#due.delete(line);
-      lines.push(line);
-      for (const half of line.halves) {
-        // The line of a deleted topic keeps its messages.
+      this.#due.delete(waitlist);
+      waitlists.push(waitlist);
+      for (const half of waitlist.halves) {
+        // The waitlist of a deleted topic keeps its messages.
         const hasTurn = half.isHeld === true && halfMessages.get(half.transaction) === half;
         if (!hasTurn || halves.push(half) === MAX_OUTCOMES) break;
       }
     }
-    return { halves, lines };
+    return { halves, waitlists };
   }
 
   #answerNow(waiting: Deadline | undefined): void {

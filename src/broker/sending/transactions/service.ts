@@ -21,7 +21,7 @@ import { ProducerSessions } from './producer-sessions.ts';
 import { Outcome } from './state/commands.ts';
 import { Ended } from './state/ended-transactions.ts';
 import type { HalfMessage } from './state/half-messages.ts';
-import type { Line } from './state/key-lines.ts';
+import type { Waitlist } from './state/waitlists.ts';
 import { referenceOfCommit, type TransactionsListener } from './state/transactions.ts';
 import { TransactionChecks } from './transaction-checks.ts';
 
@@ -152,23 +152,23 @@ export class TransactionService implements TransactionsListener, Lifecycle {
   }
 
   join(request: TransactionRef, session: Session): Answer<'transactionJoin'> {
-    const { halfMessages, lines } = this.#context.state.transactions;
+    const { halfMessages, waitlists } = this.#context.state.transactions;
     const half = this.#ownOpen(session, 'transactionJoin', request);
     // Also below the level of the command, where no message has a hash.
     if (half?.keyHash === undefined) return {};
-    if (half.isInLine !== true) this.#checkRoomInLine(half);
+    if (half.isWaitlisted !== true) this.#checkRoomInWaitlist(half);
 
-    return this.#changeLine({ type: 'transactionJoin', transaction: half.transaction }, request, () =>
+    return this.#changeWaitlist({ type: 'transactionJoin', transaction: half.transaction }, request, () =>
       halfMessages.get(half.transaction) === undefined
         ? {}
-        : { ahead: lines.passableBy(half, MAX_PASSED).map(({ messageId }) => messageId) },
+        : { ahead: waitlists.passableBy(half, MAX_PASSED).map(({ messageId }) => messageId) },
     );
   }
 
   pass(request: RequestBody<'transactionPass'>, session: Session): Answer<'transactionPass'> {
     const { transaction, passing, passed } = request;
-    if (this.#ownOpen(session, 'transactionPass', request)?.isInLine !== true) return {};
-    return this.#changeLine({ type: 'transactionPass', transaction, passing, passed }, request, () => ({}));
+    if (this.#ownOpen(session, 'transactionPass', request)?.isWaitlisted !== true) return {};
+    return this.#changeWaitlist({ type: 'transactionPass', transaction, passing, passed }, request, () => ({}));
   }
 
   /** @returns undefined if the transaction has ended @throws LedgerError NOT_LEADER, NOT_READY, NO_PERMISSION */
@@ -186,25 +186,25 @@ export class TransactionService implements TransactionsListener, Lifecycle {
    * Held messages are half messages, so stuck keys could use up those of their producer group.
    * @throws LedgerError TOO_MANY
    */
-  #checkRoomInLine(half: HalfMessage): void {
+  #checkRoomInWaitlist(half: HalfMessage): void {
     const { brokerName, transactions } = this.#context.state;
-    const line = transactions.lines.ofKey(half);
-    const [first] = line?.halves ?? [];
-    if (line === undefined || first === undefined || first.isHeld === true) return;
+    const waitlist = transactions.waitlists.ofKey(half);
+    const [first] = waitlist?.halves ?? [];
+    if (waitlist === undefined || first === undefined || first.isHeld === true) return;
 
     const { maxHeldOfKey, maxHeldMessages } = StateLimits;
-    const isGroupFull = first.checks > 0 && transactions.lines.heldCount >= maxHeldMessages;
-    if (line.heldCount < maxHeldOfKey && !isGroupFull) return;
+    const isGroupFull = first.checks > 0 && transactions.waitlists.heldCount >= maxHeldMessages;
+    if (waitlist.heldCount < maxHeldOfKey && !isGroupFull) return;
 
     const id = formatTransactionId({ ...first, brokerName });
     const limit = isGroupFull ? `${maxHeldMessages} in broker group ${brokerName}` : `${maxHeldOfKey} of one key`;
     throw new LedgerError(
       'TOO_MANY',
-      `the undecided transaction ${id} holds up ${line.heldCount} messages with this ordering key, and at most ${limit} may wait: start a producer of group ${first.producerGroup}, or decide it with \`ledgermq transaction commit\` or \`rollback\``,
+      `the undecided transaction ${id} holds up ${waitlist.heldCount} messages with this ordering key, and at most ${limit} may wait: start a producer of group ${first.producerGroup}, or decide it with \`ledgermq transaction commit\` or \`rollback\``,
     );
   }
 
-  #changeLine<T>(
+  #changeWaitlist<T>(
     command: CommandOf<'transactionJoin' | 'transactionPass'>,
     request: TransactionRef,
     response: () => T,
@@ -299,9 +299,9 @@ export class TransactionService implements TransactionsListener, Lifecycle {
     const topic = this.#topicName(topicId);
     const described = { transaction, messageId, producerGroup, topic, queueId, storedMs, nextCheckMs, checks };
 
-    const { lines } = this.#context.state.transactions;
-    const first = lines.firstFor(half);
-    const holdsUp = lines.heldUpBy(half);
+    const { waitlists } = this.#context.state.transactions;
+    const first = waitlists.firstFor(half);
+    const holdsUp = waitlists.heldUpBy(half);
     if (half.isHeld === true)
       return { ...described, heldBy: { transaction: first.transaction, messageId: first.messageId } };
     return holdsUp > 0 ? { ...described, holdsUp } : described;
@@ -332,8 +332,8 @@ export class TransactionService implements TransactionsListener, Lifecycle {
     if (this.#context.leadership.ready) this.#checks.ended(half);
   }
 
-  onLineChanged(line: Line): void {
-    if (this.#context.leadership.ready) this.#held.changed(line);
+  onWaitlistChanged(waitlist: Waitlist): void {
+    if (this.#context.leadership.ready) this.#held.changed(waitlist);
   }
 
   /** They are not counted: the metrics of a topic are deleted with it. */
@@ -343,8 +343,8 @@ export class TransactionService implements TransactionsListener, Lifecycle {
 
   becameReady(): void {
     this.#checks.becameReady();
-    const { lines } = this.#context.state.transactions;
-    if (lines.heldCount > 0) for (const line of lines.all()) this.#held.changed(line);
+    const { waitlists } = this.#context.state.transactions;
+    if (waitlists.heldCount > 0) for (const waitlist of waitlists.all()) this.#held.changed(waitlist);
   }
 
   afterApply(): void {

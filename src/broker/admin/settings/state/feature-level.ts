@@ -161,7 +161,7 @@ export const LevelOf = {
   keyMoves: v14, // delayed messages are held back until they have followed their keys
   importRecords: v14, // a topic remembers its imports, so that a repeated one stores nothing
   soleSealPurpose: v14, // a sealed topic refuses a second seal with another purpose
-  keyLines: v14, // the transactions of an ordering key enter its queue in the order of the database's commits
+  waitlists: v14, // the transactions of an ordering key enter its queue in the order of the database's commits
   joinedRetries: v14, // retries that are due together share a delivery
   sharedReleases: v14, // the failures and returns of a worker share an entry
   progressTopics: v14, // the state knows which topics have progress

@@ -27,10 +27,10 @@ export const TRANSACTION_COMMANDS = {
     messageIds: field<readonly string[]>(),
     outcomes: field<readonly Outcome[]>(),
   }),
-  /** Appends a transaction to the line of its ordering key (`key-lines.ts`). */
-  transactionJoin: command(34, LevelOf.keyLines, { transaction: number }),
-  /** In the line of this transaction, one message passes others. Both are named by their ids. */
-  transactionPass: command(35, LevelOf.keyLines, {
+  /** Appends a transaction to the waitlist of its ordering key (`waitlists.ts`). */
+  transactionJoin: command(34, LevelOf.waitlists, { transaction: number }),
+  /** In the waitlist of this transaction, one message passes others. Both are named by their ids. */
+  transactionPass: command(35, LevelOf.waitlists, {
     transaction: number,
     passing: text,
     passed: field<readonly string[]>(),

@@ -22,11 +22,11 @@ export interface HalfMessage {
   checks: number;
   /** Log time from which the next check counts, or the rollback after the last check is due. */
   nextCheckMs: number;
-  /** Of its ordering key. undefined if it has none, has a delay, or was stored below `LevelOf.keyLines`. */
+  /** Of its ordering key. undefined if it has none, has a delay, or was stored below `LevelOf.waitlists`. */
   keyHash?: number | undefined;
-  /** It has joined the line of its key (`key-lines.ts`). */
-  isInLine?: boolean;
-  /** It is committed, and waits for its turn in that line. */
+  /** It has joined the waitlist of its key (`waitlists.ts`). */
+  isWaitlisted?: boolean;
+  /** It is committed, and waits for its turn in that waitlist. */
   isHeld?: boolean;
 }
 

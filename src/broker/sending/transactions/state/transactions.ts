@@ -28,7 +28,7 @@ import { Outcome, type TRANSACTION_COMMANDS } from './commands.ts';
 import { Ended, EndedTransactions, proofOf } from './ended-transactions.ts';
 import { halfKeyHash, halfMessageId, readHalf } from './half-batch.ts';
 import { type HalfMessage, HalfMessages, type PackedHalfMessages } from './half-messages.ts';
-import { KeyLines, type Line } from './key-lines.ts';
+import { Waitlists, type Waitlist } from './waitlists.ts';
 
 const NO_OFFSET = -1;
 /** The entry that deletes a topic ends up to this many transactions one by one. For more, it adopts prepared tables. */
@@ -53,8 +53,8 @@ export interface TransactionsListener {
   onHalfMessageEnded(half: HalfMessage, how: Ended, logTimeMs: number): void;
   /** A commit has come before its turn. */
   onHalfMessageHeld(half: HalfMessage): void;
-  /** The line may have another first message now. */
-  onLineChanged(line: Line): void;
+  /** The waitlist may have another first message now. */
+  onWaitlistChanged(waitlist: Waitlist): void;
   /** Replaces onHalfMessageEnded() if a deleted topic had many transactions. */
   onHalfMessagesGone(halfMessages: readonly HalfMessage[]): void;
 }
@@ -102,7 +102,7 @@ export function referenceOfCommit(half: HalfMessage): DeliveryReference {
 /**
  * The replicated part of transactions. A half message is in the log and in this table, but in no queue. The first
  * outcome in the log ends its transaction. A commit has the reference that places the message in its queue, so
- * committed messages are in the order of their commits, unless they are in a line (`key-lines.ts`). A message with a
+ * committed messages are in the order of their commits, unless they are in a waitlist (`waitlists.ts`). A message with a
  * delay gets a timer at its commit instead. The number and the times of checks are replicated, too: a new leader
  * continues where the old one stopped.
  */
@@ -110,7 +110,7 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
   readonly name = 'transactions';
   readonly halfMessages = new HalfMessages();
   readonly ended = new EndedTransactions();
-  readonly lines = new KeyLines();
+  readonly waitlists = new Waitlists();
   readonly #tables: Tables;
   #listener: TransactionsListener | null = null;
   readonly #prepared = new PreparedDrop<AfterDrop>();
@@ -126,7 +126,7 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
   clear(): void {
     this.halfMessages.clear();
     this.ended.clear();
-    this.lines.clear();
+    this.waitlists.clear();
     this.#prepared.discard();
   }
 
@@ -136,17 +136,17 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
     if (dues !== undefined) columns.push(CapturedTable.ofBytes(dues));
 
     const parts = [CapturedTable.ofList(columns), CapturedTable.ofBytes(this.ended.pack())];
-    // Always empty below LevelOf.keyLines.
-    const lines = yield* this.lines.pack(this.halfMessages, budget);
-    if (lines.length > 0) parts.push(CapturedTable.ofBytes(lines));
+    // Always empty below LevelOf.waitlists.
+    const waitlists = yield* this.waitlists.pack(this.halfMessages, budget);
+    if (waitlists.length > 0) parts.push(CapturedTable.ofBytes(waitlists));
     return CapturedTable.ofList(parts);
   }
 
   unpack(packed: unknown): void {
-    const [halfMessages, ended, lines] = packed as [PackedHalfMessages, Uint8Array, Uint8Array?];
+    const [halfMessages, ended, waitlists] = packed as [PackedHalfMessages, Uint8Array, Uint8Array?];
     this.halfMessages.unpack(halfMessages);
     this.ended.unpack(ended);
-    if (lines !== undefined) this.lines.unpack(lines, this.halfMessages);
+    if (waitlists !== undefined) this.waitlists.unpack(waitlists, this.halfMessages);
   }
 
   /** Does the long work of topicDropped(), without changing the state. */
@@ -176,7 +176,7 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
 
   /** Ends the transactions of a deleted topic. Later commits get TOPIC_NOT_FOUND. */
   topicDropped(topic: TopicState, index?: number): void {
-    this.lines.dropTopic(topic.id);
+    this.waitlists.dropTopic(topic.id);
 
     const prepared = this.#prepared.take(index);
     if (prepared !== null) {
@@ -213,7 +213,7 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
 
     const immunityMs = checkImmunityMs ?? this.#tables.setting('transactionTimeoutMs');
     const waitMs = Math.min(immunityMs, StateLimits.maxCheckImmunityMs);
-    const mayJoin = delay === null && this.#tables.featureLevel >= LevelOf.keyLines;
+    const mayJoin = delay === null && this.#tables.featureLevel >= LevelOf.waitlists;
     const half: HalfMessage = {
       transaction: position,
       position,
@@ -252,7 +252,7 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
         return this.#endAll(command, entry, placed);
       case 'transactionJoin': {
         const half = this.halfMessages.get(command.transaction);
-        if (half !== undefined) this.lines.join(half);
+        if (half !== undefined) this.waitlists.join(half);
         return done();
       }
       case 'transactionPass':
@@ -268,11 +268,11 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
 
   #pass({ transaction, passing, passed }: CommandOf<'transactionPass'>): CommandResult {
     const half = this.halfMessages.get(transaction);
-    const line = half?.isInLine === true ? this.lines.ofKey(half) : undefined;
-    if (line === undefined) return done();
+    const waitlist = half?.isWaitlisted === true ? this.waitlists.ofKey(half) : undefined;
+    if (waitlist === undefined) return done();
 
-    this.lines.pass(line, passing, passed);
-    this.#listener?.onLineChanged(line);
+    this.waitlists.pass(waitlist, passing, passed);
+    this.#listener?.onWaitlistChanged(waitlist);
     return done();
   }
 
@@ -320,8 +320,8 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
       return NO_OFFSET;
     }
 
-    if (this.lines.firstFor(half) !== half) {
-      this.lines.hold(half);
+    if (this.waitlists.firstFor(half) !== half) {
+      this.waitlists.hold(half);
       this.#listener?.onHalfMessageHeld(half);
       return NO_OFFSET;
     }
@@ -402,7 +402,7 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
     addOutcome(this.ended, half, how, offset, logTimeMs);
     this.#listener?.onHalfMessageEnded(half, how, logTimeMs);
 
-    const line = this.lines.leave(half);
-    if (line !== undefined) this.#listener?.onLineChanged(line);
+    const waitlist = this.waitlists.leave(half);
+    if (waitlist !== undefined) this.#listener?.onWaitlistChanged(waitlist);
   }
 }

@@ -2,12 +2,12 @@
  * The order of the transactions of one ordering key. Producers report their commits in any order, or die before that.
  * So a half message takes its place earlier:
  *
- *  1. Join. Its producer appends it to the *line* of its key before the database commits. Transactions that have a
+ *  1. Join. Its producer appends it to the *waitlist* of its key before the database commits. Transactions that have a
  *     common lock at that moment join in the order of their commits.
  *  2. Pass. A transaction that joined without the lock can be overtaken in the database. The database records that, and
- *     a producer corrects the line before it reports the commit (`client/transactions/database-order.ts`).
+ *     a producer corrects the waitlist before it reports the commit (`client/transactions/database-order.ts`).
  *  3. Hold. A commit out of turn is final, but its message stays a half message, which retention copies like any other.
- *  4. Place. When a held message is the first of its line, the leader repeats its commit (`../held-commits.ts`).
+ *  4. Place. When a held message is the first of its waitlist, the leader repeats its commit (`../held-commits.ts`).
  *
  * A transaction that never joins, as those of RocketMQ's clients, enters its queue at its commit.
  */
@@ -15,7 +15,7 @@ import type { Budget, Task } from '../../../../base/task.ts';
 import type { HalfMessage, HalfMessages } from './half-messages.ts';
 
 /** The transactions of one key in one queue, in the order in which their messages will enter it. */
-export interface Line {
+export interface Waitlist {
   readonly halves: HalfMessage[];
   heldCount: number;
 }
@@ -25,14 +25,14 @@ const Place = { outside: 0, undecided: 1, held: 2 } as const;
 const COLUMNS = 3;
 
 interface OfTopic {
-  readonly lines: Map<number, Line>;
+  readonly waitlists: Map<number, Waitlist>;
   heldCount: number;
 }
 
-/** A collision of hashes only makes two keys share their line. */
+/** A collision of hashes only makes two keys share their waitlist. */
 const numberOf = ({ queueId, keyHash = 0 }: HalfMessage): number => queueId * 2 ** 32 + keyHash;
 
-export class KeyLines {
+export class Waitlists {
   readonly #byTopic = new Map<number, OfTopic>();
   #heldCount = 0;
 
@@ -40,24 +40,24 @@ export class KeyLines {
     return this.#heldCount;
   }
 
-  *all(): Generator<Line> {
-    for (const { lines } of this.#byTopic.values()) yield* lines.values();
+  *all(): Generator<Waitlist> {
+    for (const { waitlists } of this.#byTopic.values()) yield* waitlists.values();
   }
 
-  /** The line of its key, whether it has joined or not. */
-  ofKey(half: HalfMessage): Line | undefined {
-    return half.keyHash === undefined ? undefined : this.#byTopic.get(half.topicId)?.lines.get(numberOf(half));
+  /** The waitlist of its key, whether it has joined or not. */
+  ofKey(half: HalfMessage): Waitlist | undefined {
+    return half.keyHash === undefined ? undefined : this.#byTopic.get(half.topicId)?.waitlists.get(numberOf(half));
   }
 
-  /** The first of its line; itself if it is in none. */
+  /** The first of its waitlist; itself if it is in none. */
   firstFor(half: HalfMessage): HalfMessage {
-    return half.isInLine === true ? (this.ofKey(half)?.halves[0] ?? half) : half;
+    return half.isWaitlisted === true ? (this.ofKey(half)?.halves[0] ?? half) : half;
   }
 
-  /** The number of held messages behind it, if it is the first of its line; else 0. */
+  /** The number of held messages behind it, if it is the first of its waitlist; else 0. */
   heldUpBy(half: HalfMessage): number {
-    const line = this.ofKey(half);
-    return line?.halves[0] === half && half.isHeld !== true ? line.heldCount : 0;
+    const waitlist = this.ofKey(half);
+    return waitlist?.halves[0] === half && half.isHeld !== true ? waitlist.heldCount : 0;
   }
 
   /** The transactions that it can pass, the nearest last. It never passes a held one, nor those before that. */
@@ -71,45 +71,45 @@ export class KeyLines {
 
   /** Does nothing for a message without a key. Safe to repeat: it keeps its place. */
   join(half: HalfMessage): void {
-    if (half.keyHash === undefined || half.isInLine === true) return;
-    const topic = this.#byTopic.get(half.topicId) ?? { lines: new Map<number, Line>(), heldCount: 0 };
-    const line = topic.lines.get(numberOf(half)) ?? { halves: [], heldCount: 0 };
+    if (half.keyHash === undefined || half.isWaitlisted === true) return;
+    const topic = this.#byTopic.get(half.topicId) ?? { waitlists: new Map<number, Waitlist>(), heldCount: 0 };
+    const waitlist = topic.waitlists.get(numberOf(half)) ?? { halves: [], heldCount: 0 };
 
-    line.halves.push(half);
-    half.isInLine = true;
-    topic.lines.set(numberOf(half), line);
+    waitlist.halves.push(half);
+    half.isWaitlisted = true;
+    topic.waitlists.set(numberOf(half), waitlist);
     this.#byTopic.set(half.topicId, topic);
   }
 
   /** Moves the named messages from before the passing one to just behind it, in their order. Safe to repeat. */
-  pass(line: Line, passingId: string, passedIds: readonly string[]): void {
-    const at = line.halves.findLastIndex(({ messageId }) => messageId === passingId);
-    const passing = line.halves[at];
+  pass(waitlist: Waitlist, passingId: string, passedIds: readonly string[]): void {
+    const at = waitlist.halves.findLastIndex(({ messageId }) => messageId === passingId);
+    const passing = waitlist.halves[at];
     if (passing === undefined) return;
 
     const named = new Set(passedIds);
     const ahead = this.passableBy(passing, Number.POSITIVE_INFINITY);
     const staying = ahead.filter(({ messageId }) => !named.has(messageId));
     const passed = ahead.filter(({ messageId }) => named.has(messageId));
-    for (const [i, half] of [...staying, passing, ...passed].entries()) line.halves[at - ahead.length + i] = half;
+    for (const [i, half] of [...staying, passing, ...passed].entries()) waitlist.halves[at - ahead.length + i] = half;
   }
 
-  /** @param half in a line */
+  /** @param half in a waitlist */
   hold(half: HalfMessage): void {
     if (half.isHeld === true) return;
     half.isHeld = true;
     this.#countHeld(half, 1);
   }
 
-  /** @returns the line that it was in */
-  leave(half: HalfMessage): Line | undefined {
-    const line = half.isInLine === true ? this.ofKey(half) : undefined;
-    if (line === undefined) return undefined;
+  /** @returns the waitlist that it was in */
+  leave(half: HalfMessage): Waitlist | undefined {
+    const waitlist = half.isWaitlisted === true ? this.ofKey(half) : undefined;
+    if (waitlist === undefined) return undefined;
 
     if (half.isHeld === true) this.#countHeld(half, -1);
-    line.halves.splice(line.halves.indexOf(half), 1);
-    if (line.halves.length === 0) this.#byTopic.get(half.topicId)?.lines.delete(numberOf(half));
-    return line;
+    waitlist.halves.splice(waitlist.halves.indexOf(half), 1);
+    if (waitlist.halves.length === 0) this.#byTopic.get(half.topicId)?.waitlists.delete(numberOf(half));
+    return waitlist;
   }
 
   dropTopic(topicId: number): void {
@@ -123,8 +123,8 @@ export class KeyLines {
   }
 
   /**
-   * Rows [transaction, hash, place] of 8 bytes a number: one for each half message with a key. A line is written where
-   * the table has its first message, so the bytes do not depend on the order in which a replica has made its lines.
+   * Rows [transaction, hash, place] of 8 bytes a number: one for each half message with a key. A waitlist is written where
+   * the table has its first message, so the bytes do not depend on the order in which a replica has made its waitlists.
    */
   *pack(halfMessages: HalfMessages, budget: Budget): Task<Uint8Array> {
     const rows: number[] = [];
@@ -132,7 +132,7 @@ export class KeyLines {
       if (budget.shouldYield(1)) yield;
       if (half.keyHash === undefined) continue;
 
-      if (half.isInLine !== true) rows.push(half.transaction, half.keyHash, Place.outside);
+      if (half.isWaitlisted !== true) rows.push(half.transaction, half.keyHash, Place.outside);
       else if (this.firstFor(half) === half) {
         for (const { transaction, isHeld } of this.ofKey(half)?.halves ?? [])
           rows.push(transaction, half.keyHash, isHeld === true ? Place.held : Place.undecided);
@@ -153,7 +153,7 @@ export class KeyLines {
   }
 
   #countHeld(half: HalfMessage, change: number): void {
-    (this.ofKey(half) as Line).heldCount += change;
+    (this.ofKey(half) as Waitlist).heldCount += change;
     (this.#byTopic.get(half.topicId) as OfTopic).heldCount += change;
     this.#heldCount += change;
   }

@@ -18,7 +18,7 @@ function joined(broker: TransactionBroker, orderingKey = 'ann'): Half {
 function expectEqualCopies(broker: TransactionBroker): void {
   const { machine } = broker.harness;
   for (const copy of Object.values(broker.copies())) {
-    expect(copy.transactions.lines.heldCount).toBe(machine.transactions.lines.heldCount);
+    expect(copy.transactions.waitlists.heldCount).toBe(machine.transactions.waitlists.heldCount);
     expect(Buffer.from(copy.snapshot()).equals(Buffer.from(machine.snapshot()))).toBe(true);
   }
 }
@@ -113,7 +113,7 @@ describe('a commit before its turn', () => {
     broker.end(second, 'commit');
     broker.harness.ask(broker.session, Op.topicPut, deletedTopic(broker.harness, 'T'));
 
-    expect([broker.end(second, 'commit'), broker.harness.machine.transactions.lines.heldCount]).toEqual([
+    expect([broker.end(second, 'commit'), broker.harness.machine.transactions.waitlists.heldCount]).toEqual([
       'TOPIC_NOT_FOUND',
       0,
     ]);
