@@ -62,7 +62,7 @@ export class GroupCommit {
   #unrecorded: PendingWrite[] = [];
   #recording: Promise<void> = Promise.resolve();
   #isWriting = false;
-  #holds = 0;
+  #pauses = 0;
   #failed = false;
   #idle: (() => void)[] = [];
   #syncTimer: Timer | null = null;
@@ -82,7 +82,7 @@ export class GroupCommit {
   /** Starts the next write when none is in flight. */
   pump(): void {
     const first = this.#pending[0];
-    if (this.#isWriting || this.#holds > 0 || this.#failed || first === undefined) return;
+    if (this.#isWriting || this.#pauses > 0 || this.#failed || first === undefined) return;
 
     const { store } = this.#options;
     const { position } = first.meta;
@@ -168,13 +168,13 @@ export class GroupCommit {
     });
   }
 
-  /** Stops new writes. Each hold() needs one resume(). */
-  hold(): void {
-    this.#holds++;
+  /** Stops new writes. Each pause() needs one resume(). */
+  pause(): void {
+    this.#pauses++;
   }
 
   resume(): void {
-    this.#holds--;
+    this.#pauses--;
     this.pump();
   }
 

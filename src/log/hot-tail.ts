@@ -1,40 +1,40 @@
 import { assert } from '../base/assert.ts';
 import { LARGEST_GROUP_BYTES } from './group-codec.ts';
 import { BLOCK_BYTES } from './layout.ts';
-import type { HotHold, HotTailOptions } from './types.ts';
+import type { ChunkRef, HotTailOptions } from './types.ts';
 
 export const DEFAULT_HOT_TAIL: HotTailOptions = { chunkBytes: 8 * 1024 * 1024, maxChunks: 8 };
 
 /** A contiguous range of log positions in one chunk. A new run begins at a new segment and after a truncation. */
-interface Run {
+interface ChunkRange {
   readonly position: number;
   readonly offset: number;
   sizeBytes: number;
 }
 
 /** One buffer of aligned memory. Groups are built in it, then written, sent to peers and read without a copy. */
-export class HotChunk implements HotHold {
+export class HotChunk implements ChunkRef {
   readonly bytes: Uint8Array;
-  readonly runs: Run[] = [];
+  readonly runs: ChunkRange[] = [];
   /** Offset of the next group. Never decreases while the chunk is in use: a sender may still read truncated groups. */
   tailOffset = 0;
-  #holds = 0;
+  #refs = 0;
 
   constructor(bytes: Uint8Array) {
     this.bytes = bytes;
   }
 
   retain(): void {
-    this.#holds++;
+    this.#refs++;
   }
 
   release(): void {
-    assert(this.#holds > 0, 'chunk released more often than retained');
-    this.#holds--;
+    assert(this.#refs > 0, 'chunk released more often than retained');
+    this.#refs--;
   }
 
   get isHeld(): boolean {
-    return this.#holds > 0;
+    return this.#refs > 0;
   }
 
   get endPosition(): number {
@@ -131,7 +131,7 @@ export class HotTail {
   /** Drops everything from `position` on. The bytes stay unchanged for senders that still hold the chunk. */
   truncate(position: number): void {
     for (const chunk of this.#chunks) {
-      while (chunk.runs.length > 0 && (chunk.runs.at(-1) as Run).position >= position) {
+      while (chunk.runs.length > 0 && (chunk.runs.at(-1) as ChunkRange).position >= position) {
         chunk.runs.pop();
       }
 

@@ -195,7 +195,7 @@ export class CommitLogReader {
         firstIndex: meta.firstIndex,
         lastIndex: last,
         bytes: chunk.bytes.subarray(offset, offset + sizeBytes),
-        hold: chunk,
+        ref: chunk,
       });
       left -= sizeBytes;
       next = last + 1;
@@ -239,7 +239,7 @@ export class CommitLogReader {
         firstIndex: first.firstIndex,
         lastIndex: last.lastIndex,
         bytes: into.subarray(0, last.position + last.sizeBytes - first.position),
-        hold: { release: () => this.#giveBuffer(buffer) },
+        ref: { release: () => this.#giveBuffer(buffer) },
       };
     } catch (error) {
       this.#giveBuffer(buffer);
@@ -282,7 +282,7 @@ export class CommitLogReader {
 
       return Math.min(run.lastIndex, toIndex);
     } finally {
-      run.hold.release();
+      run.ref.release();
     }
   }
 
@@ -309,7 +309,7 @@ export class CommitLogReader {
         }
 
         next = run.lastIndex + 1;
-        run.hold.release();
+        run.ref.release();
       }
 
       if (reads % READS_PER_SLICE === 0 || next > toIndex) await sleep(clock, HASH_PAUSE_MS);

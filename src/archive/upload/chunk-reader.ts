@@ -99,7 +99,7 @@ export class ChunkReader {
       const run = typeof header === 'string' ? header : verifyRun(bytes, header.position, cursor, lastIndex);
       return typeof run === 'string' ? null : add(run);
     } finally {
-      for (const { hold } of runs) hold.release();
+      for (const { ref } of runs) ref.release();
     }
   }
 

@@ -93,7 +93,7 @@ export class AppendStreams {
     // A chunk that is held may outlive newer ones, so the groups after it may be only in the files. The whole range is
     // then read from there.
     if (runs.at(-1)?.lastIndex !== message.lastIndex) {
-      for (const run of runs) run.hold.release();
+      for (const run of runs) run.ref.release();
       return false;
     }
 
@@ -139,7 +139,7 @@ export class AppendStreams {
 
       this.#charge(run.bytes.length);
       if (queue[0] !== message || this.#stopped || !this.#isCurrent(message)) {
-        run.hold.release();
+        run.ref.release();
         return;
       }
 
@@ -157,12 +157,12 @@ export class AppendStreams {
     this.#onTheWay.set(peer, onTheWay);
 
     const release = (): void => {
-      run.hold.release();
+      run.ref.release();
       if (this.#onTheWay.get(peer) === onTheWay) this.#onTheWay.delete(peer);
       taken();
     };
 
-    return { ...run, hold: { release } };
+    return { ...run, ref: { release } };
   }
 
   #isCurrent(message: AppendRequest): boolean {

@@ -162,7 +162,7 @@ export class PeerLink {
 
     const isHeadWritten = !this.#ended && this.#writeHead(message, payloadBytes);
     if (!isHeadWritten) {
-      for (const run of runs) run.hold.release();
+      for (const run of runs) run.ref.release();
       return;
     }
 
@@ -270,7 +270,7 @@ export class PeerLink {
 
   #release(run: GroupRun): void {
     const wasHeld = this.#held.delete(run);
-    if (wasHeld) run.hold.release();
+    if (wasHeld) run.ref.release();
   }
 
   #releaseAll(): void {

@@ -289,7 +289,7 @@ export class PeerLinks {
   sendAppend(message: AppendRequest, runs: readonly GroupRun[]): void {
     const link = this.#trustedOutbound(message.to);
     if (link === undefined) {
-      for (const run of runs) run.hold.release();
+      for (const run of runs) run.ref.release();
       return;
     }
 

@@ -462,12 +462,12 @@ describe('CommitLog', () => {
     expect(refused).toBe('full');
     expect(pinned).toBe(0);
     const [firstClosed] = log.takeClosed();
-    firstClosed?.hold.retain();
+    firstClosed?.ref.retain();
     await new Promise((resolve) => world.clock.setTimer(1000, () => resolve(undefined)));
     expect(log.durableIndex).toBe(log.lastIndex);
     expect(append(log, 99, 1_000_000)).toBe('full');
     expect(pinned).toBe(1);
-    release = () => firstClosed?.hold.release();
+    release = () => firstClosed?.ref.release();
     expect(append(log, 99, 1_000_000)).toBe(log.lastIndex + 1);
     expect(log.readHot(BLOCK_BYTES, 64)).toBe(null);
   });

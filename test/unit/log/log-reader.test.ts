@@ -10,7 +10,7 @@ test('a follower that catches up in small steps makes the leader read each byte 
     const run = await log.coldGroups(first, first + 1, Number.MAX_SAFE_INTEGER);
     expect(run.lastIndex).toBe(first + 1);
     sentBytes += run.bytes.length;
-    run.hold.release();
+    run.ref.release();
   }
   expect(log.counts.coldReadBytes).toBe(sentBytes);
 });

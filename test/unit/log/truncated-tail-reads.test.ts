@@ -31,7 +31,7 @@ test('a truncated tail that is not zeroed yet is not read in place of what follo
   expect(terms).toEqual([1, 1, 1]);
   const run = await log.coldGroups(1, 4, Number.MAX_SAFE_INTEGER);
   expect(run.lastIndex).toBe(3);
-  run.hold.release();
+  run.ref.release();
   await cut;
   await until(4);
   expect(await log.visitCold(1, 4, visit)).toBe(4);

@@ -29,7 +29,7 @@ async function logWithBusyBuffers() {
   };
   const held = await Promise.all(Array.from({ length: 6 }, () => log.coldGroups(1, 1, 1)));
   const release = () => {
-    for (const run of held) run.hold.release();
+    for (const run of held) run.ref.release();
   };
   return { world, log, reported, release };
 }

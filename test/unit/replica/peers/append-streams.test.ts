@@ -24,7 +24,7 @@ function rig(hot: readonly number[], lastIndex = 20) {
   const runOf = (firstIndex: number, last: number): GroupRun => {
     state.held++;
     const bytes = new Uint8Array((last - firstIndex + 1) * 10);
-    return { firstIndex, lastIndex: last, bytes, hold: { release: () => void state.held-- } };
+    return { firstIndex, lastIndex: last, bytes, ref: { release: () => void state.held-- } };
   };
   const log = {
     get lastIndex() {
@@ -58,7 +58,7 @@ function rig(hot: readonly number[], lastIndex = 20) {
     sendAppend: (message, runs) => {
       sent.push(`${message.firstIndex}-${message.lastIndex}`);
       expect(runs.at(-1)?.lastIndex).toBe(message.lastIndex);
-      if (state.socketTakes) for (const run of runs) run.hold.release();
+      if (state.socketTakes) for (const run of runs) run.ref.release();
       else waiting.push(...runs);
     },
     failed: (error) => failures.push(error),
@@ -117,7 +117,7 @@ describe('append streams', () => {
     expect(sent).toEqual(['1-2']);
     expect(state.held).toBe(1);
     for (let i = 0; i < 4; i++) {
-      waiting.shift()?.hold.release();
+      waiting.shift()?.ref.release();
       await clock.run(20);
     }
     expect(sent).toEqual(['1-2', '3-4', '5-6', '7-8']);
