@@ -41,7 +41,7 @@ export class EndReader {
   known(topic: TopicState, group: string, id: string, wantsResult: boolean): Finding | undefined {
     const found = this.#parts.recent.find(topic, group, id);
     if (typeof found === 'string') return finishedWith(found, wantsResult);
-    return found !== undefined && this.#parts.places.holds(found, topic, group)
+    return found !== undefined && this.#parts.places.isStillAt(found, topic, group)
       ? { state: 'unfinished', place: found }
       : undefined;
   }

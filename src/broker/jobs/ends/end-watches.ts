@@ -5,7 +5,7 @@ import type { TopicState } from '../../admin/topics/state/topics.ts';
 import type { BrokerContext } from '../../context.ts';
 import type { Checkpoint } from '../pop/state/checkpoints.ts';
 import type { EndReader, Finding } from './end-reader.ts';
-import type { Holdup, JobLocation, Places } from './places.ts';
+import type { Blocker, JobLocation, Places } from './places.ts';
 import { Rounds } from './rounds.ts';
 
 const MAX_READING = 8;
@@ -140,10 +140,10 @@ export class EndWatches {
   }
 
   /** What keeps a watched job from ending, by the state as it is now. */
-  holdupOf({ topic: name, group, msgId }: WatchedJob): Holdup | null {
+  blockerOf({ topic: name, group, msgId }: WatchedJob): Blocker | null {
     const topic = this.#context.state.topics.named(name);
     const place = topic && this.#watchOf(topic, group, msgId)?.place;
-    return place && this.#places.holds(place, topic, group) ? this.#places.holdupOf(place, group) : null;
+    return place && this.#places.isStillAt(place, topic, group) ? this.#places.blockerOf(place, group) : null;
   }
 
   stateChanged(): void {
@@ -156,11 +156,11 @@ export class EndWatches {
 
   #visit(watch: Watch): void {
     const { place, topic, group, readAtMs } = watch;
-    if (place === null ? this.#context.clock.monotonicMs() >= readAtMs : !this.#places.holds(place, topic, group))
+    if (place === null ? this.#context.clock.monotonicMs() >= readAtMs : !this.#places.isStillAt(place, topic, group))
       this.#find(watch);
 
-    const holdup = watch.place && this.#places.holdupOf(watch.place, group);
-    if (holdup?.isAhead === true) this.aheadOfWatched.add(holdup.checkpoint);
+    const blocker = watch.place && this.#places.blockerOf(watch.place, group);
+    if (blocker?.isAhead === true) this.aheadOfWatched.add(blocker.checkpoint);
   }
 
   #find(watch: Watch): void {

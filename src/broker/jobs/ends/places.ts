@@ -14,7 +14,7 @@ export type JobLocation =
   Pick<Sighting, 'queue' | 'offset' | 'timer' | 'expiresAtMs'> | { readonly halfPosition: number };
 
 /** The checkpoint that keeps a job from ending. */
-export interface Holdup {
+export interface Blocker {
   readonly checkpoint: Checkpoint;
   /**
    * false: the checkpoint is the job's own. true: it is that of an earlier job, which the group's order lets end first.
@@ -42,17 +42,17 @@ export class Places {
   }
 
   /**
-   * @returns null if the job has moved on since the trace, or waits where holds() cannot see it, as the retry of a
+   * @returns null if the job has moved on since the trace, or waits where isStillAt() cannot see it, as the retry of a
    * stream does
    */
   in(trace: Trace, group: string): JobLocation | null {
     const { halfPosition, topic } = trace;
     if (halfPosition !== undefined) return { halfPosition };
-    return sightingsFor(group, trace).find((sighting) => this.holds(sighting, topic, group)) ?? null;
+    return sightingsFor(group, trace).find((sighting) => this.isStillAt(sighting, topic, group)) ?? null;
   }
 
   /** true: the job is unfinished. false: it has ended or moved. */
-  holds(place: JobLocation, topic: TopicState, group: string): boolean {
+  isStillAt(place: JobLocation, topic: TopicState, group: string): boolean {
     const { context, delays, states } = this.#parts;
     const { topics, transactions } = context.state;
     if (topics.withId(topic.id) !== topic) return false;
@@ -65,7 +65,7 @@ export class Places {
   }
 
   /** @returns null if the job only waits for its time or for a worker */
-  holdupOf(place: JobLocation, group: string): Holdup | null {
+  blockerOf(place: JobLocation, group: string): Blocker | null {
     if ('halfPosition' in place || place.offset === null) return null;
     const { context, pops } = this.#parts;
     const { queue, offset } = place;

@@ -171,11 +171,11 @@ export class Sleepers {
       if (part === undefined || sleeper.isGivenUp) return 'ends';
       if (part.brokerName !== context.state.brokerName) return 'unknown';
 
-      const holdup = watches.holdupOf(part);
-      sleeper = holdup === null ? undefined : this.#byCheckpoint.get(holdup.checkpoint);
+      const blocker = watches.blockerOf(part);
+      sleeper = blocker === null ? undefined : this.#byCheckpoint.get(blocker.checkpoint);
       if (sleeper === undefined) return 'ends';
       // A job that is only awaited blocks nothing. Its cycle has another one that does.
-      if (sleeper === first) return holdup?.isAhead === true ? 'cycle' : 'ends';
+      if (sleeper === first) return blocker?.isAhead === true ? 'cycle' : 'ends';
     }
     return 'unknown';
   }
