@@ -16,8 +16,8 @@ const SCAN_UNITS = 100;
 /** Number of readers of old units whose next position is cached, so that they need no new search for each block. */
 const MAX_CURSORS = 8;
 /**
- * A newest file with at most this many units is neither rolled over nor removed. It takes one block, and a new file would
- * take one, too.
+ * A newest file with at most this many units is neither rolled over nor removed. It takes one block, and a new file
+ * would take one, too.
  */
 const SMALL_FILE_UNITS = 100;
 
@@ -242,8 +242,8 @@ export class StoredConsumeQueue implements ConsumeQueue {
 
   /**
    * Removes files whose units are all before `position`. A slow queue would take months to fill its newest file, and
-   * each start reads that file. So it is rolled over when half of its units are before `position`, as after a relocation of
-   * its timers.
+   * each start reads that file. So it is rolled over when half of its units are before `position`, as after a
+   * relocation of its timers.
    */
   async trimBefore(position: number): Promise<void> {
     for (let second = this.files.secondFileStart; second !== undefined; second = this.files.secondFileStart) {

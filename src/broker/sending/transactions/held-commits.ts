@@ -4,8 +4,8 @@ import type { BrokerContext } from '../../context.ts';
 import type { Deadline } from '../../requests/deadlines.ts';
 import type { PendingCommands, Proposed } from '../../requests/proposals/pending-commands.ts';
 import type { HalfMessage } from './state/half-messages.ts';
-import type { Waitlist } from './state/waitlists.ts';
 import { referenceOfCommit } from './state/transactions.ts';
+import type { Waitlist } from './state/waitlists.ts';
 
 /** Delay before a failed proposal is repeated. */
 const RETRY_MS = 100;

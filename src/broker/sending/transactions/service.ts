@@ -21,8 +21,8 @@ import { ProducerSessions } from './producer-sessions.ts';
 import { Outcome } from './state/commands.ts';
 import { Ended } from './state/ended-transactions.ts';
 import type { HalfMessage } from './state/half-messages.ts';
-import type { Waitlist } from './state/waitlists.ts';
 import { referenceOfCommit, type TransactionsListener } from './state/transactions.ts';
+import type { Waitlist } from './state/waitlists.ts';
 import { TransactionChecks } from './transaction-checks.ts';
 
 /** Handles requests of clients and operators about transactions. Outcomes are decided at apply, in transactions.ts. */

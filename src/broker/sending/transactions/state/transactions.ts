@@ -28,7 +28,7 @@ import { Outcome, type TRANSACTION_COMMANDS } from './commands.ts';
 import { Ended, EndedTransactions, proofOf } from './ended-transactions.ts';
 import { halfKeyHash, halfMessageId, readHalf } from './half-batch.ts';
 import { type HalfMessage, HalfMessages, type PackedHalfMessages } from './half-messages.ts';
-import { Waitlists, type Waitlist } from './waitlists.ts';
+import { type Waitlist, Waitlists } from './waitlists.ts';
 
 const NO_OFFSET = -1;
 /** The entry that deletes a topic ends up to this many transactions one by one. For more, it adopts prepared tables. */
@@ -102,8 +102,8 @@ export function referenceOfCommit(half: HalfMessage): DeliveryReference {
 /**
  * The replicated part of transactions. A half message is in the log and in this table, but in no queue. The first
  * outcome in the log ends its transaction. A commit has the reference that places the message in its queue, so
- * committed messages are in the order of their commits, unless they are in a waitlist (`waitlists.ts`). A message with a
- * delay gets a timer at its commit instead. The number and the times of checks are replicated, too: a new leader
+ * committed messages are in the order of their commits, unless they are in a waitlist (`waitlists.ts`). A message with
+ * a delay gets a timer at its commit instead. The number and the times of checks are replicated, too: a new leader
  * continues where the old one stopped.
  */
 export class Transactions implements LargeStateTable, CommandHandler<typeof TRANSACTION_COMMANDS>, DeferredBatches {

@@ -123,8 +123,9 @@ export class Waitlists {
   }
 
   /**
-   * Rows [transaction, hash, place] of 8 bytes a number: one for each half message with a key. A waitlist is written where
-   * the table has its first message, so the bytes do not depend on the order in which a replica has made its waitlists.
+   * Rows [transaction, hash, place] of 8 bytes a number: one for each half message with a key. A waitlist is written
+   * where the table has its first message, so the bytes do not depend on the order in which a replica has made its
+   * waitlists.
    */
   *pack(halfMessages: HalfMessages, budget: Budget): Task<Uint8Array> {
     const rows: number[] = [];

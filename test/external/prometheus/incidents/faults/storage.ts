@@ -4,11 +4,11 @@ import assert from 'node:assert/strict';
 import { writeU32 } from '../../../../../src/base/bytes.ts';
 import { crc32 } from '../../../../../src/base/crc.ts';
 import {
+  completeHeaders,
   type GroupHeader,
   newEntryView,
   readEntry,
   readGroupHeader,
-  completeHeaders,
   writeEntry,
 } from '../../../../../src/log/group-codec.ts';
 import { BLOCK_BYTES, GROUP_HEADER_BYTES } from '../../../../../src/log/layout.ts';
