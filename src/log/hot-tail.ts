@@ -143,7 +143,7 @@ export class HotTail {
   }
 
   #recycleAfterPinned(durablePosition: number): HotChunk | null {
-    // onPinned() can only release holds. It would not help for chunks that wait for the disk.
+    // onPinned() can only release references. It would not help for chunks that wait for the disk.
     const hasHeldDurableChunk = this.#chunks.some(
       (chunk, i) => i < this.#chunks.length - 1 && chunk.isHeld && chunk.endPosition <= durablePosition,
     );

@@ -12,7 +12,7 @@ export interface AppendStreamPorts {
   /** Bytes per second read from the files for all followers that are behind, together. */
   readonly catchUpBytesPerSecond: number;
   send(message: Message): void;
-  /** Takes over the runs' holds, whether it sends the runs or not. */
+  /** Takes over the runs' chunk references, whether it sends the runs or not. */
   sendAppend(message: AppendRequest, runs: readonly GroupRun[]): void;
   /** Committed bytes could not be read back. */
   failed(error: unknown): void;

@@ -209,7 +209,7 @@ export class PeerLink {
     this.#connection?.write(this.#channel.writer.encodeFrame(PeerFrameType.control, head));
   }
 
-  /** All holds on the hot tail are released when this returns. */
+  /** All references to the hot tail are released when this returns. */
   destroy(): void {
     this.#destroyed = true;
     this.#releaseAll();

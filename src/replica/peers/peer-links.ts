@@ -285,7 +285,7 @@ export class PeerLinks {
     link?.sendMessage(message);
   }
 
-  /** Takes over the runs' holds. Each is released when the socket has taken its bytes or the link closes. */
+  /** Takes over the runs' chunk references. Each is released when the socket has taken its bytes or the link closes. */
   sendAppend(message: AppendRequest, runs: readonly GroupRun[]): void {
     const link = this.#trustedOutbound(message.to);
     if (link === undefined) {

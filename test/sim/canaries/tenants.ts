@@ -67,9 +67,9 @@ export const TENANT_CANARIES: readonly Canary[] = [
           function (this: Key, ...given: unknown[]) {
             const { resting } = this.counts;
             this.counts.resting = 0;
-            const hold = original.apply(this, given);
+            const reason = original.apply(this, given);
             this.counts.resting = resting;
-            return hold;
+            return reason;
           },
       ),
   },

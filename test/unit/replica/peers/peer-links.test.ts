@@ -106,7 +106,7 @@ function run(sizeBytes: number): { run: GroupRun; released(): number } {
       released++;
     },
   };
-  return { run: { firstIndex: 1, lastIndex: 1, bytes: new Uint8Array(sizeBytes), hold }, released: () => released };
+  return { run: { firstIndex: 1, lastIndex: 1, bytes: new Uint8Array(sizeBytes), ref }, released: () => released };
 }
 
 describe('links between replicas', () => {
