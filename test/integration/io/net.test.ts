@@ -464,6 +464,40 @@ describe('frames', () => {
     client.destroy();
   });
 
+  test('dialled connections keep their own bytes and their order, also across a pause', async () => {
+    const COUNT = 40;
+    const listener = track(
+      await net.listenFrames(HOST, 0, MAX, () => ({
+        onFrame: (connection, first) => {
+          for (let i = 0; i < COUNT; i++)
+            connection.send(new Uint8Array(1 + i * i * 50).fill((first[0] as number) + i));
+        },
+        onClose: () => {},
+      })),
+    );
+
+    async function receive(first: number): Promise<void> {
+      const frames: Uint8Array[] = [];
+      const connection = net.dialFrames(`ws://${HOST}:${listener.port}`, MAX, {
+        onOpen: (opened) => opened.send(Uint8Array.of(first)),
+        onFrame: (opened, frame) => {
+          if (frames.push(frame) === 1) opened.pause();
+        },
+        onClose: () => {},
+      });
+      await expect.poll(() => frames.length, { timeout: 10_000 }).toBeGreaterThan(0);
+      await new Promise((resolve) => setTimeout(resolve, 50));
+      expect(frames.length).toBeLessThan(COUNT);
+
+      connection.resume();
+      await expect.poll(() => frames.length, { timeout: 10_000 }).toBe(COUNT);
+      expect(frames.every((frame, i) => frame.every((byte) => byte === first + i))).toBe(true);
+      connection.destroy();
+    }
+
+    await Promise.all([receive(0), receive(100)]);
+  });
+
   test('close() delivers what was sent before it; a text frame and a refused or senseless dial end in onClose', async () => {
     const listener = track(
       await net.listenFrames(HOST, 0, MAX, () => ({
