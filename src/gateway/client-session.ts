@@ -1,4 +1,5 @@
 import { AssertionError } from '../base/assert.ts';
+import { RenewedMap } from '../base/renewed-map.ts';
 import type { Budget, Task } from '../base/task.ts';
 import type { Identity } from '../broker/admin/access/identity.ts';
 import type { Asked, RefusalTable } from '../broker/requests/refusals/refusal-table.ts';
@@ -73,7 +74,7 @@ export class ClientSession implements Session {
   readonly #connection: FrameConnection;
   readonly #owner: SessionOwner;
   /** Unanswered requests, with the size of their raw bytes. admit() bounds their number. */
-  readonly #pending = new Map<number, Asked & { readonly rawBytes: number; readonly kind: RequestKind }>();
+  readonly #pending = new RenewedMap<number, Asked & { readonly rawBytes: number; readonly kind: RequestKind }>();
   readonly #polls: RequestKind;
   readonly #waits: RequestKind;
   readonly #others: RequestKind;
@@ -193,7 +194,7 @@ export class ClientSession implements Session {
   /** Registers a request. @returns why it is refused, or null */
   admit({ requestId, op, body, raw }: Request, kind: RequestKind): ErrorCode | null {
     // The client could not distinguish two answers with the same id.
-    if (this.#pending.has(requestId)) return 'BAD_REQUEST';
+    if (this.#pending.get(requestId) !== undefined) return 'BAD_REQUEST';
     if (kind.pending >= kind.maxPending) return 'TOO_MANY';
 
     this.#pending.set(requestId, { op, body, rawBytes: raw.length, kind });
@@ -299,7 +300,7 @@ export class ClientSession implements Session {
    * pull changes no state. Yields after each pull.
    */
   *refusePulls(): Task {
-    for (const [requestId, { op }] of this.#pending) {
+    for (const [requestId, { op }] of this.#pending.entries()) {
       if (op === Op.pull) yield this.refuse(requestId, 'NOT_READY', 'the broker is stopping');
     }
   }
@@ -362,10 +363,9 @@ export class ClientSession implements Session {
 
   /** @returns null if the request is not pending, or no longer */
   #settle(requestId: number): Asked | null {
-    const request = this.#pending.get(requestId);
+    const request = this.#pending.take(requestId);
     if (request === undefined) return null;
     const { kind, rawBytes } = request;
-    this.#pending.delete(requestId);
     kind.pending--;
     this.#pendingRawBytes -= rawBytes;
     // Resume only at half the window: resuming at each answer would read one frame at a time.

@@ -1,9 +1,10 @@
+import { RenewedMap } from '../base/renewed-map.ts';
 import type { Clock, Timer } from './clock.ts';
 
 /** A clock whose timers can be cancelled all at once, so that a stopped component does not keep its process alive. */
 export class StoppableClock implements Clock {
   readonly #clock: Clock;
-  readonly #pending = new Set<Timer>();
+  readonly #pending = new RenewedMap<Timer, Timer>();
   #isStopped = false;
 
   constructor(clock: Clock) {
@@ -20,16 +21,16 @@ export class StoppableClock implements Clock {
 
   setTimer(delayMs: number, callback: () => void): Timer {
     const timer = this.#clock.setTimer(delayMs, () => {
-      this.#pending.delete(timer);
+      this.#pending.take(timer);
       callback();
     });
     if (this.#isStopped) this.#clock.clearTimer(timer);
-    else this.#pending.add(timer);
+    else this.#pending.set(timer, timer);
     return timer;
   }
 
   clearTimer(timer: Timer): void {
-    this.#pending.delete(timer);
+    this.#pending.take(timer);
     this.#clock.clearTimer(timer);
   }
 
@@ -40,6 +41,6 @@ export class StoppableClock implements Clock {
   /** Cancels the pending timers, and all that are set later. */
   stop(): void {
     this.#isStopped = true;
-    for (const timer of this.#pending) this.clearTimer(timer);
+    for (const [timer] of this.#pending.entries()) this.clearTimer(timer);
   }
 }

@@ -21,6 +21,7 @@ const ACK_BYTES = 8;
 const PART_BYTES = 24;
 /** Maximum number of different texts in a frame. Parts with further ones have only their error number. */
 const MAX_CAUSES = 1_024;
+const NO_CAUSES: readonly string[] = [];
 
 /** Gathers acknowledgements; take() returns the frame and starts a new one. */
 export class SendAckWriter {
@@ -121,7 +122,7 @@ function writePart(
 export function forEachSendAck(
   raw: Uint8Array,
   visit: (requestId: number, results: readonly SendResult[]) => void,
-  causes: readonly string[] = [],
+  causes: readonly string[] = NO_CAUSES,
 ): void {
   let at = 0;
   while (at < raw.length) {
@@ -130,8 +131,8 @@ export function forEachSendAck(
     const parts = readU32(raw, at + 4);
     at += ACK_BYTES;
     if (parts > MAX_SEND_PARTS || at + parts * PART_BYTES > raw.length) throw truncated();
-    const results: SendResult[] = [];
-    for (let i = 0; i < parts; i++, at += PART_BYTES) results.push(readResult(raw, at, causes));
+    const results = new Array<SendResult>(parts);
+    for (let i = 0; i < parts; i++, at += PART_BYTES) results[i] = readResult(raw, at, causes);
     visit(requestId, results);
   }
 }

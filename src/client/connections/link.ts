@@ -1,9 +1,11 @@
+import { RenewedMap } from '../../base/renewed-map.ts';
 import type { Clock, Timer } from '../../io/clock.ts';
 import type { Io } from '../../io/io.ts';
 import { type DialFailureKind, type FrameConnection, PATIENT_DIAL_MS } from '../../io/net.ts';
 import { asLedgerError, errorCodeOf, LedgerError } from '../../protocol/errors.ts';
 import { type BrokerFrame, decodeBrokerFrame, encodeRequest, largeHeaderError } from '../../protocol/frame.ts';
 import type { BrokerTime } from '../../protocol/operations/connection.ts';
+import type { SendResult } from '../../protocol/operations/send.ts';
 import {
   isPoll,
   isWait,
@@ -115,7 +117,7 @@ export class Link {
   readonly #options: LinkOptions;
   readonly #events: LinkEvents;
   readonly #path: LinkPath;
-  readonly #pending = new Map<number, Pending>();
+  readonly #pending = new RenewedMap<number, Pending>();
   readonly #lookups: LookupWindow;
   readonly #waits: LookupWindow;
   readonly #waiters: Waiters;
@@ -515,13 +517,8 @@ export class Link {
     this.#heardAt = this.#io.clock.monotonicMs();
     try {
       const incoming = decodeBrokerFrame(frame, this.#opOf);
-      if (incoming.kind === 'sendAcks') {
-        forEachSendAck(
-          incoming.raw,
-          (requestId, results) => this.#answered(requestId, null, { results }, NO_BYTES),
-          incoming.causes,
-        );
-      } else this.#dispatch(incoming);
+      if (incoming.kind === 'sendAcks') forEachSendAck(incoming.raw, this.#sendAnswered, incoming.causes);
+      else this.#dispatch(incoming);
     } catch (error) {
       // After a malformed frame, the rest of the stream cannot be trusted. Any other error is a bug in the client and
       // must stay visible.
@@ -531,6 +528,9 @@ export class Link {
   }
 
   readonly #opOf = (requestId: number): RequestOp | undefined => this.#pending.get(requestId)?.op;
+
+  readonly #sendAnswered = (requestId: number, results: readonly SendResult[]): void =>
+    this.#answered(requestId, null, { results }, NO_BYTES);
 
   #dispatch(incoming: BrokerFrame): void {
     switch (incoming.kind) {
@@ -555,16 +555,14 @@ export class Link {
   }
 
   #answered(requestId: number, error: LedgerError | null, body: unknown, raw: Uint8Array): void {
-    const pending = this.#pending.get(requestId);
-    // The answer came after the deadline, at which the request has already failed.
-    if (pending === undefined) return;
-    this.#forget(requestId, pending);
-    pending.answer(error, body, raw);
+    // An answer may come after the deadline, at which the request has already failed.
+    this.#forget(requestId)?.answer(error, body, raw);
   }
 
-  #forget(requestId: number, { op }: Pending): void {
-    this.#pending.delete(requestId);
-    if (isPoll(op)) this.#pendingPolls--;
+  #forget(requestId: number): Pending | undefined {
+    const pending = this.#pending.take(requestId);
+    if (pending !== undefined && isPoll(pending.op)) this.#pendingPolls--;
+    return pending;
   }
 
   /** @param error for pending requests */
@@ -588,13 +586,13 @@ export class Link {
     this.#keepAliveTimer = null;
     this.#sweepTimer = null;
     this.#sweepAt = Number.POSITIVE_INFINITY;
-    const pending = [...this.#pending.values()];
+    const pending = this.#pending.entries();
     this.#pending.clear();
     this.#pendingPolls = 0;
     if (!this.#closed) this.#redialLater();
     this.#lookups.refuseHeld(error);
     this.#waits.refuseHeld(error);
-    for (const { answer } of pending) answer(error, null, NO_BYTES);
+    for (const [, { answer }] of pending) answer(error, null, NO_BYTES);
     this.#waiters.wake();
     if (wasReady) this.#events.onLost(this);
     else if (!this.#closed) this.#events.onRefused?.(this);
@@ -664,10 +662,10 @@ export class Link {
     this.#sweepAt = Number.POSITIVE_INFINITY;
     const late: Pending[] = [];
     let next = Number.POSITIVE_INFINITY;
-    for (const [requestId, pending] of this.#pending) {
+    for (const [requestId, pending] of this.#pending.entries()) {
       if (pending.deadlineAt <= now) pending.deadlineAt = now + (pending.extension?.() ?? 0);
       if (pending.deadlineAt <= now) {
-        this.#forget(requestId, pending);
+        this.#forget(requestId);
         late.push(pending);
       } else if (pending.deadlineAt < next) next = pending.deadlineAt;
     }
