@@ -8,7 +8,7 @@ import {
   batchPropertiesBytes,
   Codec,
   INDEX_UNIT_BYTES,
-  sealBatch,
+  writeBatchChecksum,
   Unit,
   unitAt,
 } from './record-batch.ts';
@@ -87,5 +87,5 @@ export function writePart(
   target[Batch.codec] = Codec.none;
   writeU32(target, Batch.storedBodiesBytes, bodiesBytes);
   writeU32(target, Batch.bodiesBytes, bodiesBytes);
-  sealBatch(target);
+  writeBatchChecksum(target);
 }

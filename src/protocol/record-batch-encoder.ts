@@ -21,7 +21,7 @@ import {
   Codec,
   DEFAULT_BATCH_LIMITS,
   INDEX_UNIT_BYTES,
-  sealBatch,
+  writeBatchChecksum,
   Unit,
   UnitFlag,
 } from './record-batch.ts';
@@ -135,7 +135,7 @@ export function checkMessage(message: BatchMessage, limits: BatchLimits): ErrorC
 }
 
 /**
- * Encodes messages[from…to) as one sealed batch, 1…65535 of them, with one allocation and one copy of each body.
+ * Encodes messages[from…to) as one complete batch, 1…65535 of them, with one allocation and one copy of each body.
  * @param allocate returns at least this many bytes, with any content
  * @param compress compresses the bodies as a whole; null: they are not compressed
  * @throws LedgerError MESSAGE_TOO_LARGE when a property does not fit its size field (checkMessage() detects that
@@ -256,7 +256,7 @@ function writeHeader(
   );
   writeU32(bytes, Batch.bodiesBytes, bodiesBytes);
   writeU32(bytes, Batch.delayHigh, Math.floor(delay / 2 ** 32));
-  sealBatch(bytes);
+  writeBatchChecksum(bytes);
 }
 
 /** Writes the bodies, and their part of the index units. @param bare as in writeUnitBody() */

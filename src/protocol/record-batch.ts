@@ -130,7 +130,7 @@ export const batchBodiesBytes = (bytes: Uint8Array, at: number): number => readU
 export const unitAt = (at: number, i: number): number => at + BATCH_HEADER_BYTES + i * INDEX_UNIT_BYTES;
 
 /** Writes the checksum. Call it last, before the batch is sent. `batch` must contain exactly the batch. */
-export function sealBatch(batch: Uint8Array): void {
+export function writeBatchChecksum(batch: Uint8Array): void {
   writeU32(batch, Batch.checksum, crc32(batch.subarray(4)));
 }
 

@@ -3,7 +3,7 @@ import { Link } from '../../../src/client/connections/link.ts';
 import type { DeadLetter, LedgerClient, MessageQueue, ReceivedMessage } from '../../../src/index.ts';
 import { nodeIo } from '../../../src/io/node/io.ts';
 import { Op } from '../../../src/protocol/operations.ts';
-import { Batch, Codec, sealBatch } from '../../../src/protocol/record-batch.ts';
+import { Batch, Codec, writeBatchChecksum } from '../../../src/protocol/record-batch.ts';
 import { encodeBatch } from '../../../src/protocol/record-batch-encoder.ts';
 import { TestCluster, until } from './test-cluster.ts';
 
@@ -201,7 +201,7 @@ describe('dead letters', () => {
     const idHigh = Uint8Array.of(9, 8, 7, 6, 5, 4, 3, 1);
     const { bytes } = encodeBatch(messages, { producerId: 6, producerEpoch: 0, firstSequence: 0, idHigh, idLow: 1 });
     bytes[Batch.codec] = Codec.zstd;
-    sealBatch(bytes);
+    writeBatchChecksum(bytes);
     await store(cluster.local.replica(await cluster.local.waitLeader()).endpoint, queue.topic, bytes);
     const producer = client.producer();
     await producer.send({ topic: queue.topic, body: 'sound', tag: 'a' });

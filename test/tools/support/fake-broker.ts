@@ -52,7 +52,7 @@ export interface BatchOptions {
   readonly deferral?: BatchHeader['deferral'];
 }
 
-/** A sealed batch of small messages. Producer id 0 = one-way. */
+/** A complete batch of small messages. Producer id 0 = one-way. */
 export function makeBatch(options: BatchOptions = {}): Uint8Array {
   const {
     producerId = 0,

@@ -14,7 +14,7 @@ import {
   checkBatch,
   DEFAULT_BATCH_LIMITS,
   INDEX_UNIT_BYTES,
-  sealBatch,
+  writeBatchChecksum,
 } from '../../../src/protocol/record-batch.ts';
 import { type BatchMessage, encodeBatch, keyHash } from '../../../src/protocol/record-batch-encoder.ts';
 import { BatchReader } from '../../../src/protocol/record-batch-reader.ts';
@@ -44,7 +44,7 @@ function forged(stored: Uint8Array, sizeBytes: number): Uint8Array {
   bytes[Batch.codec] = Codec.zstd;
   writeU32(bytes, Batch.bodiesBytes, sizeBytes);
   writeU32(bytes, BATCH_HEADER_BYTES, sizeBytes);
-  sealBatch(bytes);
+  writeBatchChecksum(bytes);
   return bytes;
 }
 

@@ -19,7 +19,7 @@ import {
   Codec,
   checkBatch,
   DEFAULT_BATCH_LIMITS,
-  sealBatch,
+  writeBatchChecksum,
   tagBloom,
   Unit,
   unitAt,
@@ -226,7 +226,7 @@ describe('record batch v1: damage', () => {
           const { bytes } = encodeBatch(messages, header);
           const words = unitAt(0, messages.length) / 4;
           writeU32(bytes, 4 * (where % words), value);
-          sealBatch(bytes);
+          writeBatchChecksum(bytes);
           if (checkBatch(bytes, DEFAULT_BATCH_LIMITS) !== null) return;
           const reader = new BatchReader(bytes, 0);
           let total = 0;
@@ -267,7 +267,7 @@ describe('record batch v1: damage', () => {
   ])('a wrong %s is refused', (_name, at, value) => {
     const { bytes } = encodeBatch([message('abc')], { ...header, firstSequence: 0xffff_ffff });
     writeU32(bytes, at, value);
-    sealBatch(bytes);
+    writeBatchChecksum(bytes);
     expect(checkBatch(bytes, DEFAULT_BATCH_LIMITS)).toMatch(/CORRUPT_BATCH|MESSAGE_TOO_LARGE/);
   });
 
@@ -281,7 +281,7 @@ describe('record batch v1: damage', () => {
     ] as const) {
       const { bytes } = encodeBatch([message('abc')], header);
       bytes[at] = value;
-      sealBatch(bytes);
+      writeBatchChecksum(bytes);
       expect(checkBatch(bytes, DEFAULT_BATCH_LIMITS)).toBe('UNSUPPORTED_VERSION');
       expect(() => new BatchReader(bytes, 0)).toThrow(LedgerError);
     }
@@ -291,11 +291,11 @@ describe('record batch v1: damage', () => {
     const { bytes } = encodeBatch([message('abc')], header);
     writeU32(bytes, Batch.producerId, 0);
     writeU32(bytes, Batch.producerId + 4, 0);
-    sealBatch(bytes);
+    writeBatchChecksum(bytes);
     expect(checkBatch(bytes, DEFAULT_BATCH_LIMITS)).toBe('CORRUPT_BATCH');
     const second = encodeBatch([message('abc')], oneWay).bytes;
     writeU32(second, Batch.producerId, 1);
-    sealBatch(second);
+    writeBatchChecksum(second);
     expect(checkBatch(second, DEFAULT_BATCH_LIMITS)).toBe('CORRUPT_BATCH');
   });
 
@@ -307,7 +307,7 @@ describe('record batch v1: damage', () => {
       writeU32(bytes, unitAt(0, unit) + Unit.propertiesAt, 0);
       writeU32(bytes, unitAt(0, unit) + Unit.propertiesBytes, readU32(bytes, Batch.propertiesBytes));
     }
-    sealBatch(bytes);
+    writeBatchChecksum(bytes);
     expect(checkBatch(bytes, DEFAULT_BATCH_LIMITS)).toBe('CORRUPT_BATCH');
   });
 
@@ -326,7 +326,7 @@ describe('record batch v1: damage', () => {
   test('a compressed bodies region is restored once, as a whole', () => {
     const { bytes } = encodeBatch([message('abc'), message('de')], header);
     bytes[Batch.codec] = Codec.zstd;
-    sealBatch(bytes);
+    writeBatchChecksum(bytes);
     let calls = 0;
     const reader = new BatchReader(bytes, 0, DEFAULT_BATCH_LIMITS, (_codec, stored, sizeBytes) => {
       calls++;

@@ -8,7 +8,7 @@ import { ProcessQueue } from '../../../../src/client/consuming/process-queue.ts'
 import { ReceivedBatch, type ReceivedMessage } from '../../../../src/client/messages/message.ts';
 import type { ConsumerOptions } from '../../../../src/client/options.ts';
 import type { FilterFunction } from '../../../../src/client/types.ts';
-import { Batch, Codec, sealBatch } from '../../../../src/protocol/record-batch.ts';
+import { Batch, Codec, writeBatchChecksum } from '../../../../src/protocol/record-batch.ts';
 import { encodeBatch } from '../../../../src/protocol/record-batch-encoder.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import { ManualClock } from '../../../tools/support/manual-clock.ts';
@@ -221,7 +221,7 @@ describe('what cannot be decoded', () => {
       { producerId: 0, producerEpoch: 0, firstSequence: 0, idHigh: new Uint8Array(8), idLow: 0 },
     );
     bytes[Batch.codec] = Codec.zstd;
-    sealBatch(bytes);
+    writeBatchChecksum(bytes);
     for (const filter of ['a', () => false]) {
       for (const handler of [() => expect.unreachable(), undefined]) {
         const given: FailedMessages[] = [];

@@ -5,7 +5,7 @@ import {
   batchCount,
   batchFlags,
   batchProducerEpoch,
-  sealBatch,
+  writeBatchChecksum,
 } from '../../../../protocol/record-batch.ts';
 
 const FLAGS = BatchFlag.noSequence | BatchFlag.deliverAt;
@@ -29,7 +29,7 @@ export function markAsMoved(batch: Uint8Array, dueMs: number, mark: MoveMark = '
   writeU53(batch, Batch.firstSequence, 0);
   writeU32(batch, Batch.delayLow, dueMs % 2 ** 32);
   writeU32(batch, Batch.delayHigh, Math.floor(dueMs / 2 ** 32));
-  sealBatch(batch);
+  writeBatchChecksum(batch);
 }
 
 export const isMovedJob = (batch: Uint8Array): boolean =>

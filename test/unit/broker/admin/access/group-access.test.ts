@@ -3,7 +3,7 @@ import { encodeCommand } from '../../../../../src/broker/state/commands.ts';
 import { packAfter } from '../../../../../src/protocol/after-list.ts';
 import { Op, type RequestOp, type Responses } from '../../../../../src/protocol/operations.ts';
 import { Property } from '../../../../../src/protocol/properties.ts';
-import { Batch, Codec, sealBatch } from '../../../../../src/protocol/record-batch.ts';
+import { Batch, Codec, writeBatchChecksum } from '../../../../../src/protocol/record-batch.ts';
 import { EntryType } from '../../../../../src/replica/types.ts';
 import { SecuredBroker } from '../../../../tools/support/broker/secured.ts';
 import { makeBatch } from '../../../../tools/support/fake-broker.ts';
@@ -126,7 +126,7 @@ describe('dead letters of an allowed and of a denied topic', () => {
 test('a dead letter whose batch cannot be decompressed, and so is sent whole, needs Sub on its topic', async () => {
   const malformed = makeBatch({ count: 3 });
   malformed[Batch.codec] = Codec.zstd;
-  sealBatch(malformed);
+  writeBatchChecksum(malformed);
   const { admin, ask } = await start([...ANALYST, 'All Group:g'], ['payroll'], malformed);
 
   expect(await ask(Op.pull, { ...PULL, offset: 0 }, admin)).toMatchObject({ batches: [{}] });

@@ -6,7 +6,7 @@ import { compressor } from '../../../../../src/protocol/body-codecs.ts';
 import { ERRORS } from '../../../../../src/protocol/errors.ts';
 import { ReplicationMode } from '../../../../../src/protocol/operations/send.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
-import { Batch, Codec, sealBatch } from '../../../../../src/protocol/record-batch.ts';
+import { Batch, Codec, writeBatchChecksum } from '../../../../../src/protocol/record-batch.ts';
 import { encodeBatch } from '../../../../../src/protocol/record-batch-encoder.ts';
 import { BrokerHarness, makeBatch } from '../../../../tools/support/fake-broker.ts';
 import { changedTopic, deletedTopic, newTopic } from '../../../../tools/support/topic-requests.ts';
@@ -31,7 +31,7 @@ describe('sends', () => {
     expect(broker.sent(session, 'T', 0, batch)).toEqual([0, 0]);
     const later = batch.slice();
     later[Batch.codec] = Codec.zlib;
-    sealBatch(later);
+    writeBatchChecksum(later);
     expect(broker.sent(session, 'T', 0, later)[0]).toBe(ERRORS.UNSUPPORTED_VERSION.number);
   });
 
