@@ -182,7 +182,7 @@ export class OutBatch {
     return this.count > 1 && this.isDeduplicated;
   }
   /** Whether no more messages may join: it has had a sequence, was closed, or is a whole batch. */
-  get sealed(): boolean {
+  get isComplete(): boolean {
     return this.closed || this.whole;
   }
 
