@@ -7,7 +7,7 @@ import { isRetried } from '../../client/client-core.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import type { Actions, DeadLetterChoice, RefusedDeadLetter } from '../api/actions.ts';
 import { Refusal } from '../refusal.ts';
-import type { HeldLetters } from './held-letters.ts';
+import type { BlockedLetters } from './blocked-letters.ts';
 
 const ASKED_TOGETHER = 256;
 
@@ -20,11 +20,11 @@ export class ReplayCount {
   /** The number of `letters` that go to each topic. */
   readonly topics = new Map<string, number>();
   readonly #request: Request;
-  readonly #held: HeldLetters;
+  readonly #held: BlockedLetters;
   readonly #keyQueues: KeyQueues;
   readonly #outdated: OutdatedLetters | null;
 
-  constructor(port: GroupPort, request: Request, held: HeldLetters) {
+  constructor(port: GroupPort, request: Request, held: BlockedLetters) {
     this.#request = request;
     this.#held = held;
     this.#keyQueues = new KeyQueues(port.core);

@@ -40,7 +40,7 @@ export interface Permit {
 }
 
 /** When a limit last held a pop back. */
-interface Held {
+interface Throttling {
   readonly kind: LimitKind;
   readonly atMs: number;
 }
@@ -65,7 +65,7 @@ export class PopGate {
   readonly #stopping = new WeakMap<Seal, Set<string>>();
   /** Messages of open permits, by keyOf(). A permit outlives a change of its limit, and even the leadership. */
   readonly #reserved = new Map<string, number>();
-  readonly #held = new WeakMap<LimitShare, Held>();
+  readonly #throttlings = new WeakMap<LimitShare, Throttling>();
   /** Offsets whose acknowledgements are proposed. */
   readonly #finishing = new WeakMap<Checkpoint, Set<number>>();
 
@@ -127,15 +127,15 @@ export class PopGate {
       ? this.borrower.claim(topic, pop.request)
       : this.lender.lentAgainst(topic, pop.request, share);
     if (elsewhere >= ALL_IN_USE)
-      return this.#hold(share, share.hasRate ? 'rate' : 'concurrency', Number.POSITIVE_INFINITY);
+      return this.#throttle(share, share.hasRate ? 'rate' : 'concurrency', Number.POSITIVE_INFINITY);
 
     const reserved = this.#reserved.get(keyOf(topic.id, group)) ?? 0;
     let messages = share.allowance(logTimeMs) - reserved;
-    if (messages <= 0) return this.#hold(share, 'rate', logTimeMs + share.waitMs(reserved + 1, logTimeMs));
+    if (messages <= 0) return this.#throttle(share, 'rate', logTimeMs + share.waitMs(reserved + 1, logTimeMs));
     if (share.limit.concurrency > 0) {
       const inProgress = this.#context.state.pop.inProgress(group, topic.id, logTimeMs, this.#unfinished);
       messages = Math.min(messages, share.concurrency - inProgress.messages - reserved - elsewhere);
-      if (messages <= 0) return this.#hold(share, 'concurrency', inProgress.firstEndMs);
+      if (messages <= 0) return this.#throttle(share, 'concurrency', inProgress.firstEndMs);
     }
     if (messages < maxMessages) pop.request = { ...pop.request, maxMessages: messages };
     return null;
@@ -178,8 +178,8 @@ export class PopGate {
     };
   }
 
-  #hold(share: LimitShare, kind: LimitKind, untilMs: number): number {
-    this.#held.set(share, { kind, atMs: this.#context.clock.monotonicMs() });
+  #throttle(share: LimitShare, kind: LimitKind, untilMs: number): number {
+    this.#throttlings.set(share, { kind, atMs: this.#context.clock.monotonicMs() });
     return untilMs;
   }
 
@@ -262,7 +262,7 @@ export class PopGate {
     const topicId = state.topics.named(share.limit.topic)?.id ?? 0;
     const inProgress = state.pop.inProgress(group, topicId, logTimeMs).messages;
     const isLent = this.lender.lent(topicId, group) > 0;
-    const held = this.#held.get(share);
+    const held = this.#throttlings.get(share);
     const recent =
       held !== undefined && (isLent || clock.monotonicMs() - held.atMs < REACHED_MS) ? held.kind : undefined;
 

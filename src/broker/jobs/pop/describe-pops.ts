@@ -21,7 +21,7 @@ export interface Invisible {
 
 export type Sources = Pick<BrokerContext, 'state' | 'replica' | 'clock'>;
 
-interface Held {
+interface RunningDelivery {
   readonly queue: QueueState;
   readonly checkpoint: Checkpoint;
 }
@@ -50,7 +50,7 @@ export class PopSummary {
   readonly #inProgress = new Map<KnownConsumer | undefined, number>();
   readonly #blocked = new BlockedKeySummary();
   /** The oldest deliveries so far, and others that the next sort removes. */
-  #held: Held[] = [];
+  #held: RunningDelivery[] = [];
 
   constructor(context: Sources, registry: ConsumerRegistry, group: string) {
     this.#context = context;
@@ -123,7 +123,7 @@ export class PopSummary {
   }
 
   #keepOldest(): void {
-    const byAge = ({ checkpoint: a }: Held, { checkpoint: b }: Held): number =>
+    const byAge = ({ checkpoint: a }: RunningDelivery, { checkpoint: b }: RunningDelivery): number =>
       a.delivery.sinceMs - b.delivery.sinceMs || a.id - b.id;
     this.#held = this.#held.sort(byAge).slice(0, MAX_LISTED_IN_PROGRESS);
   }

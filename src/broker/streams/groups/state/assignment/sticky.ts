@@ -40,7 +40,7 @@ export function stickyAmong(members: readonly string[]): ShareTopic {
       queueHashesOf(topicHash, queues),
       takers.map((member) => memberHashes[member] as number),
     );
-    const held = new Held(quotas, queues.length);
+    const held = new TakenQueues(quotas, queues.length);
     if (budget.shouldYield()) yield;
     yield* deferredAcceptance(queues.length, wishes, held, budget);
     const owners = new Int32Array(queues.length);
@@ -94,7 +94,7 @@ function highestOf(scores: Int32Array, count: number): Int32Array {
  * The queues that the takers hold so far. Each taker has a range of slots, as long as its quota: a binary heap with the
  * worst on top.
  */
-class Held {
+class TakenQueues {
   readonly queues: Int32Array;
   readonly #scores: Int32Array;
   readonly #quotas: readonly number[];
@@ -272,7 +272,7 @@ function nextInBands(hashes: Int32Array, from: number, queueHash: number, bottom
   return -1;
 }
 
-function* deferredAcceptance(queues: number, wishes: Wishes, held: Held, budget: Budget): Task {
+function* deferredAcceptance(queues: number, wishes: Wishes, held: TakenQueues, budget: Budget): Task {
   for (let start = 0; start < queues; start++) {
     place(start, wishes, held);
     if (budget.shouldYield(1)) yield;
@@ -280,7 +280,7 @@ function* deferredAcceptance(queues: number, wishes: Wishes, held: Held, budget:
 }
 
 /** Quotas sum up to the number of queues, so a rejected queue always has a taker left to ask. */
-function place(first: number, wishes: Wishes, held: Held): void {
+function place(first: number, wishes: Wishes, held: TakenQueues): void {
   for (let queue = first; queue >= 0;) {
     const wish = wishes.next(queue);
     queue = held.offer(wishes.taker(wish), queue, wishes.score(wish));

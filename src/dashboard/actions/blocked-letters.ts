@@ -12,7 +12,7 @@ const HASH_CHARACTERS = 8;
  * one with its ordering key. A replay and its count take many requests, and the server keeps nothing between them. So
  * the page passes the hashes of the refused letters' ids and keys from each request to the next.
  */
-export class HeldLetters {
+export class BlockedLetters {
   readonly #group: string;
   readonly #hashes: Set<string>;
 

@@ -2,7 +2,7 @@ import { AsyncResource } from 'node:async_hooks';
 import type { Clock } from '../../io/clock.ts';
 import { DeadlineTimer } from '../waiting/deadline-timer.ts';
 
-interface Held {
+interface WaitingCall {
   /** Monotonic ms. */
   readonly deadlineMs: number;
   run(): void;
@@ -10,10 +10,10 @@ interface Held {
 }
 
 /** Calls that wait in order, each until its own deadline. */
-export class HeldCalls {
+export class WaitingCalls {
   readonly #clock: Clock;
   readonly #lateError: () => unknown;
-  #held: Held[] = [];
+  #held: WaitingCall[] = [];
   #timer: DeadlineTimer | null = null;
   #timerMs = Number.POSITIVE_INFINITY;
 
@@ -45,7 +45,7 @@ export class HeldCalls {
     for (const { reject } of this.#takeAll()) reject(error);
   }
 
-  #takeAll(): Held[] {
+  #takeAll(): WaitingCall[] {
     this.#arm(Number.POSITIVE_INFINITY);
     return this.#held.splice(0);
   }
