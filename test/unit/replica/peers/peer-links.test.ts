@@ -101,7 +101,7 @@ async function pair(options: { trusts?: boolean; hears?: boolean } = {}) {
 
 function run(sizeBytes: number): { run: GroupRun; released(): number } {
   let released = 0;
-  const hold = {
+  const ref = {
     release: () => {
       released++;
     },
