@@ -8,9 +8,9 @@ import {
   batchPropertiesBytes,
   Codec,
   INDEX_UNIT_BYTES,
-  writeBatchChecksum,
   Unit,
   unitAt,
+  writeBatchChecksum,
 } from './record-batch.ts';
 
 /**

@@ -21,9 +21,9 @@ import {
   Codec,
   DEFAULT_BATCH_LIMITS,
   INDEX_UNIT_BYTES,
-  writeBatchChecksum,
   Unit,
   UnitFlag,
+  writeBatchChecksum,
 } from './record-batch.ts';
 import { tagHash } from './tag-hash.ts';
 

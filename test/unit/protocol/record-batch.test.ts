@@ -19,10 +19,10 @@ import {
   Codec,
   checkBatch,
   DEFAULT_BATCH_LIMITS,
-  writeBatchChecksum,
   tagBloom,
   Unit,
   unitAt,
+  writeBatchChecksum,
 } from '../../../src/protocol/record-batch.ts';
 import {
   type BatchHeader,
