@@ -1,4 +1,4 @@
-import { NOT_DIRECT } from '../../client/connections/connections.ts';
+import { isRelayWarning } from '../../client/connections/connections.ts';
 import { withEnvironment } from '../../client/connections/endpoints.ts';
 import { UnreachableError } from '../../client/connections/unreachable-error.ts';
 import type { ClientOptions } from '../../client/options.ts';
@@ -78,7 +78,7 @@ export async function connected<C extends { close(): unknown }>(
 
 /** A command may create several clients, and each of them finds out that it needs relays. The command says so once. */
 function warn(text: string, context?: Context): void {
-  if (!text.includes(NOT_DIRECT)) console.warn(text);
+  if (!isRelayWarning(text)) console.warn(text);
   else if (context !== undefined && context.hasNamedRelay !== true) {
     context.hasNamedRelay = true;
     note(context, text);

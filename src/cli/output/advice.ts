@@ -1,6 +1,7 @@
 import type { Command, CommanderError } from 'commander';
 import { isLoopback } from '../../base/host-port.ts';
 import { nearestName } from '../../base/nearest.ts';
+import { withLoginRemedy } from '../../client/connections/missing-login.ts';
 import { rocketmqAdvice } from '../../config/rocketmq-names.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { isSharedTopic } from '../../protocol/names.ts';
@@ -24,10 +25,7 @@ export async function explain(context: Context, error: unknown, command: Command
   const code = error instanceof LedgerError ? error.code : null;
   // The client's remedy names its options, which the command line does not have.
   const login = `set the variables LEDGERMQ_USER and LEDGERMQ_PASSWORD_FILE, or save the login with \`${program} context set NAME --endpoint URL --user USER --password-file FILE\` and add --context NAME`;
-  note(
-    context,
-    `ledgermq: ${describeFailure(error as Error).replace(/(?<=requires a login: )set the option .*_FILE/, login)}`,
-  );
+  note(context, `ledgermq: ${withLoginRemedy(describeFailure(error as Error), login)}`);
   adviseIfLeaderless(context, error as Error);
   if (error instanceof NoBrokerError && error.mistakes.length === 0) explainSilence(context, error.endpoints);
   if (code !== 'TOPIC_NOT_FOUND' && code !== 'GROUP_NOT_FOUND') return;

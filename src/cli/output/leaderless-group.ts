@@ -1,15 +1,13 @@
+import { leaderlessGroupIn } from '../../client/connections/unreachable-error.ts';
 import { type Context, programName } from '../context.ts';
 import { note } from './output.ts';
-
-/** Errors pass through several layers as text, so only that names the broker group. */
-const LEADERLESS = /no leader of broker group "([^"]+)" answers/;
 
 /** A command may meet the same broker group several times. */
 const advised = new WeakMap<Context, Set<string>>();
 
 /** Prints the remedy if the error says that a broker group has no leader. */
 export function adviseIfLeaderless(context: Context, { message }: { readonly message: string }): void {
-  const [, brokerName] = LEADERLESS.exec(message) ?? [];
+  const brokerName = leaderlessGroupIn(message);
   if (brokerName !== undefined) adviseLeaderless(context, brokerName);
 }
 

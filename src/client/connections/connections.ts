@@ -2,8 +2,10 @@ import type { ClientOptions } from '../options.ts';
 import { Destination, type DestinationOwner, type Greeting } from './destination.ts';
 import { type ClientIo, type Link, type LinkEvents, type LinkOptions, NO_RELAYS } from './link.ts';
 
-/** Part of each warning about relays. */
-export const NOT_DIRECT = 'cannot be reached directly';
+const NOT_DIRECT = 'cannot be reached directly';
+
+/** Warnings are only text. Whether this one says that a replica needs a relay. */
+export const isRelayWarning = (text: string): boolean => text.includes(NOT_DIRECT);
 
 export interface ConnectionsOptions {
   /** Uses TLS for all addresses, also for those that brokers announce as ws:// */

@@ -13,6 +13,7 @@ import {
 } from '../../protocol/operations.ts';
 import { CREDENTIALS } from '../options/client-fields.ts';
 import type { ClientCredentials, ClientOptions } from '../options.ts';
+import { missingLoginText } from './missing-login.ts';
 
 /** Login by the certificate of the option `tls`. */
 const EXTERNAL = 'EXTERNAL';
@@ -141,9 +142,7 @@ export class Denials {
       return;
     }
     if (this.#error === null) this.#sinceMs = beganMs;
-    const detail = this.#hasUser
-      ? `${this.#endpoint}: ${error.detail}`
-      : `${this.#endpoint} requires a login: set the option credentials, or the variables LEDGERMQ_USER and LEDGERMQ_PASSWORD_FILE`;
+    const detail = this.#hasUser ? `${this.#endpoint}: ${error.detail}` : missingLoginText(this.#endpoint);
     this.#error = new LedgerError('AUTHENTICATION_FAILED', detail);
     this.#isFinal = !this.#hasUser || nowMs - this.#sinceMs >= RETRY_MS;
   }

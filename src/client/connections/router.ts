@@ -15,7 +15,7 @@ import type { Connections } from './connections.ts';
 import type { ClientIo, Link } from './link.ts';
 import { LogTimes } from './log-times.ts';
 import { RouteListeners } from './route-listeners.ts';
-import { UnreachableError } from './unreachable-error.ts';
+import { noLeaderText, UnreachableError } from './unreachable-error.ts';
 
 /**
  * After NOT_LEADER, a client waits this long for a newer route before it asks the same replica again. Long enough for a
@@ -169,7 +169,7 @@ export class Router {
         `no replica of broker group ${JSON.stringify(brokerName)} is known (start it, or, ${awayRemedy(brokerName)})`,
       );
     const links = replicas.map(({ endpoint }) => this.#connections.to(endpoint));
-    return this.unreachable(`no leader of broker group ${JSON.stringify(brokerName)} answers`, links);
+    return this.unreachable(noLeaderText(brokerName), links);
   }
 
   /**

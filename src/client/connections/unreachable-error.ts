@@ -18,3 +18,10 @@ export class UnreachableError extends LedgerError {
     this.mistakes = named(links.filter(({ troubleKind }) => troubleKind !== 'absent'));
   }
 }
+
+export const noLeaderText = (brokerName: string): string =>
+  `no leader of broker group ${JSON.stringify(brokerName)} answers`;
+
+/** Errors pass through several layers as text. @returns the broker group of a noLeaderText() in it */
+export const leaderlessGroupIn = (text: string): string | undefined =>
+  /no leader of broker group "([^"]+)" answers/.exec(text)?.[1];

@@ -4,7 +4,7 @@ import { isNewSequence } from '../../protocol/operations/diagnosis.ts';
 import type { HistoryResponse } from '../../protocol/operations/history.ts';
 import type { ReplicaRow } from '../api/brokers.ts';
 import type { Trend } from '../api/common.ts';
-import type { BrokerGroupSummary, GroupToWatch, OverviewPage, Sends } from '../api/overview.ts';
+import type { BrokerGroupSummary, OverviewPage, Sends } from '../api/overview.ts';
 import {
   backlogFindings,
   erasureAdvice,
@@ -106,7 +106,7 @@ export async function overviewPage(sources: Sources, query?: Query): Promise<Ove
 
   const rows = groupRows(sources, groups, judged);
   const referable = query?.text('causes') === 'whole' ? [] : listed;
-  const { problems: late, ...behind } = await groupsBehind(sources, rows, retries, diagnosis, referable);
+  const { problems: late, hasDeserted, ...behind } = await groupsBehind(sources, rows, retries, diagnosis, referable);
   const dying = deadLetterProblems(known, diagnosis);
   const found = [...listed, ...late, ...firstOfEachKind(dying)];
   const unlisted = findings.length + late.length + dying.length - found.length;
@@ -129,7 +129,7 @@ export async function overviewPage(sources: Sources, query?: Query): Promise<Ove
       `${read === all.length ? '' : `${read} of `}${counted(all.length, 'consumer group')} not behind for more than ${LIMITS.oldestMs / 60_000} min`,
       noDeathsText(all.filter(({ group, deadLetters }) => deadLetters > 0 && !deaths.has(group)).length),
     ],
-    advice: adviceOf(diagnosis, judged, behind.toWatch, listed),
+    advice: adviceOf(diagnosis, judged, hasDeserted, listed),
     ...behind,
     brokerGroups,
     topics: [...topics.value.topics.values()].filter(({ system }) => !system).length,
@@ -145,13 +145,12 @@ export async function overviewPage(sources: Sources, query?: Query): Promise<Ove
 function adviceOf(
   diagnosis: ClusterDiagnosis,
   { queues }: JobQueues,
-  toWatch: readonly GroupToWatch[],
+  hasDeserted: boolean,
   listed: readonly Finding[],
 ): string[] {
-  const causes = toWatch.map(({ cause }) => cause);
   return [
     ...crashAdvice(queues.values()),
-    ...loginAdvice(diagnosis, causes, listed),
+    ...loginAdvice(diagnosis, hasDeserted, listed),
     ...resultAdvice(diagnosis),
     ...erasureAdvice(diagnosis),
     ...unreadAdvice(diagnosis.unreadTopics),

@@ -211,9 +211,6 @@ export function retentionFindings(
   return [];
 }
 
-export const NO_CONSUMER = 'No consumer is connected';
-export const NO_WORKER = 'No worker is connected';
-
 /** Why a consumer group is behind, by its own state. */
 export interface Cause {
   readonly text: string;
@@ -223,6 +220,8 @@ export interface Cause {
    */
   readonly kind: 'known' | 'measured' | 'unrelated' | 'guess';
   readonly remedy?: Remedy;
+  /** The group has no consumer or worker, so a refused connection may be the real cause. */
+  readonly isDeserted?: boolean;
   /** Only the errors of this worker belong to it. */
   readonly worker?: string;
 }
@@ -249,7 +248,7 @@ export function withFindings(
   const expiries = textsOf(ackFindings(diagnosis.unacknowledged.filter(isOwn)));
   const read = new Set(queues.map(({ topic }) => topic));
   const text = cause?.text ?? null;
-  const isDeserted = saysDeserted(text);
+  const isDeserted = cause?.isDeserted === true;
   const once = (sentence: string): string => referenceTo(sentence, group, listed ?? []) ?? sentence;
   const refused = refusalCause(diagnosis, isOwn);
   // A consumer that is refused at its login or its route has not named its group yet.
@@ -289,8 +288,6 @@ export function withFindings(
   return ofTopics === undefined ? null : once(ofTopics);
 }
 
-const saysDeserted = (cause: string | null): boolean => [NO_CONSUMER, NO_WORKER].some((text) => cause?.includes(text));
-
 /** @returns null unless one of the problems says the same */
 function referenceTo(text: string, group: string, listed: readonly Finding[]): string | null {
   const problem = listed.find(({ remedy }) => remedy.startsWith(text));
@@ -299,12 +296,8 @@ function referenceTo(text: string, group: string, listed: readonly Finding[]): s
 }
 
 /** A refused connection that may explain groups without consumers, and is too rare to be a problem. */
-export function loginAdvice(
-  diagnosis: ClusterDiagnosis,
-  causes: readonly (string | null)[],
-  listed: readonly Finding[],
-): string[] {
+export function loginAdvice(diagnosis: ClusterDiagnosis, hasDeserted: boolean, listed: readonly Finding[]): string[] {
   const refused = refusalCause(diagnosis, ({ operation }) => operation === 'hello');
-  if (refused === null || !causes.some(saysDeserted) || referenceTo(refused, '', listed) !== null) return [];
+  if (refused === null || !hasDeserted || referenceTo(refused, '', listed) !== null) return [];
   return [`This may be why a group has no consumer. ${refused}`];
 }

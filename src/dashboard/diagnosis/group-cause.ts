@@ -116,7 +116,8 @@ function firstCause(
   });
   if (likely !== null) return likely;
 
-  return queue?.trouble ? known(troubleCause(queue.trouble)) : null;
+  const trouble = queue?.trouble;
+  return trouble ? { text: troubleCause(trouble), kind: 'known', isDeserted: trouble.kind === 'noWorker' } : null;
 }
 
 /** A cause must not promise the end of a backlog that includes the jobs of paused or resting keys. */

@@ -16,6 +16,8 @@ const MAX_EXPLAINED = 10;
 export interface GroupsBehind extends Pick<OverviewPage, 'toWatch' | 'watched'> {
   /** Those that have been behind for as long as an alert requires. */
   readonly problems: readonly Finding[];
+  /** Whether one of `toWatch` is behind because it has no consumer. */
+  readonly hasDeserted: boolean;
 }
 
 /** A group is behind while it is in trouble, and a stream also by the age of its oldest message. */
@@ -35,13 +37,16 @@ export async function groupsBehind(
   const behind = rows
     .filter((row) => behindMs(row) > WATCHED_MS || (retries.get(row.group) ?? 0) > 0)
     .sort((a, b) => urgencyOf(a) - urgencyOf(b) || behindMs(b) - behindMs(a));
-  const toWatch = await Promise.all(
+  const explained = await Promise.all(
     behind.slice(0, MAX_EXPLAINED).map((row) => withCause(sources, row, diagnosis, listed)),
   );
+  const toWatch = explained.map(({ row }) => row);
+  const hasDeserted = explained.some(({ isDeserted }) => isDeserted);
+
   const problems = behind.flatMap((row, at) =>
     behindMs(row) > LIMITS.oldestMs ? groupProblem(row, toWatch[at]?.cause ?? null) : [],
   );
-  return { toWatch, watched: behind.length, problems: problems.slice(0, MAX_LISTED) };
+  return { toWatch, watched: behind.length, problems: problems.slice(0, MAX_LISTED), hasDeserted };
 }
 
 async function withCause(
@@ -49,7 +54,7 @@ async function withCause(
   row: GroupRow,
   diagnosis: ClusterDiagnosis,
   listed: readonly Finding[],
-): Promise<GroupToWatch> {
+): Promise<{ readonly row: GroupToWatch; readonly isDeserted: boolean }> {
   const { group } = row;
   // The group may have been deleted since the list was read.
   const now = await groupNow(sources, group).catch(() => null);
@@ -61,10 +66,11 @@ async function withCause(
     sources.viewer,
     listed,
   );
-  return {
+  const toWatch = {
     ...row,
     trend: row.trend ?? now?.trend ?? null,
     cause,
     ...(now?.cause?.remedy && { remedy: now.cause.remedy }),
   };
+  return { row: toWatch, isDeserted: now?.cause?.isDeserted === true };
 }

@@ -12,6 +12,8 @@ interface Words {
 const SKIPS =
   'A schedule skips every occurrence, because its last job hangs or keeps failing. `ledgermq schedule list` names it.';
 
+const FAILS_EVERY_JOB = 'fails every job, while others finish theirs. Restart it, or roll it back.';
+
 const OF_JOBS: Readonly<Record<Trouble, Words>> = {
   noWorker: { title: 'No worker', cause: 'No worker is connected. Start one.' },
   failing: { title: 'Jobs fail', cause: 'Most jobs fail.' },
@@ -40,7 +42,7 @@ const OF_JOBS: Readonly<Record<Trouble, Words>> = {
   },
   failingWorker: {
     title: 'A worker fails',
-    cause: 'One worker fails every job, while others finish theirs. Restart it, or roll it back.',
+    cause: `One worker ${FAILS_EVERY_JOB}`,
   },
   blocked: {
     title: 'Blocked key',
@@ -88,9 +90,9 @@ const wordsOf = ({ kind, isStream }: QueueTrouble): Words => (isStream ? OF_STRE
 export const troubleTitle = (trouble: QueueTrouble): string => wordsOf(trouble).title;
 
 export const troubleCause = (trouble: QueueTrouble): string =>
-  wordsOf(trouble).cause.replace(/^One worker/, (anyone) =>
-    trouble.worker === undefined ? anyone : `The worker ${trouble.worker}`,
-  );
+  trouble.kind === 'failingWorker' && trouble.worker !== undefined
+    ? `The worker ${trouble.worker} ${FAILS_EVERY_JOB}`
+    : wordsOf(trouble).cause;
 
 /** The leaders report `keyLimit` also for a key that is paused or rests. */
 const WAIT_REASONS = { pause: 'Paused', limit: 'At its limit', keyLimit: 'A key is held back' } as const;

@@ -1,5 +1,6 @@
 /* Notes how attempts end, for the health of their job queue or stream. */
 
+import { codeInText } from '../../../protocol/errors.ts';
 import type { PopChangeRequest } from '../../../protocol/operations/pops.ts';
 import type { BrokerContext } from '../../context.ts';
 import type { DeliveryReference } from '../../sending/references/state/delivery.ts';
@@ -86,6 +87,6 @@ export function noteReturned(context: BrokerContext, request: Returned, id?: num
 }
 
 export function noteHandlerError(context: BrokerContext, group: string, topic: string, reason: string): void {
-  if (!reason.startsWith('LedgerError: UNKNOWN_TAG')) return;
+  if (codeInText(reason) !== 'UNKNOWN_TAG') return;
   attemptsOf(context, group, context.state.topics.named(topic)?.id ?? 0).unknownTagMs = context.clock.monotonicMs();
 }

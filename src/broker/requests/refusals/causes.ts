@@ -193,7 +193,7 @@ const CAUSES: { readonly [Code in Exclude<ErrorCode, ExplainedInPlace>]: Cause }
   TOPIC_NOT_FOUND: (_context, { topic }) =>
     topic === undefined ? 'the topic was deleted; `ledgermq topic list` shows the topics' : noTopicText(topic),
   QUEUE_NOT_FOUND: (context, subject) =>
-    `broker group ${context.state.brokerName} has no ${queueText(subject).replace(/^the /, 'such ')}: the topic has ${counted(topicOf(context, subject)?.queues.length ?? 0, 'queue')} there, numbered from 0; \`ledgermq topic describe ${subject.topic ?? 'TOPIC'}\` shows them`,
+    `broker group ${context.state.brokerName} has no ${subject.topic === undefined ? 'such queue' : queueText(subject)}: the topic has ${counted(topicOf(context, subject)?.queues.length ?? 0, 'queue')} there, numbered from 0; \`ledgermq topic describe ${subject.topic ?? 'TOPIC'}\` shows them`,
   NO_PERMISSION: (context, subject) =>
     `topic ${subject.topic} has the permission ${permText(topicOf(context, subject)?.perm ?? 0)}; \`ledgermq topic update ${subject.topic} --perm rw\` allows reading and writing`,
   QUEUES_CLOSED: ({ state }, { topic }) =>

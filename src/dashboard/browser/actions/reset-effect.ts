@@ -36,10 +36,13 @@ interface EffectProps {
   readonly isSkip?: boolean;
 }
 
+function isUpperBound(plan: ResetPreview, field: 'repeats' | 'skips'): boolean {
+  return plan.queues.some((move) => move[field] && (move.isUpperBound || plan.filter?.isCounted === false));
+}
+
 /** A count that is only an upper bound says so. */
 export function amountOf(plan: ResetPreview, field: 'repeats' | 'skips', noun: string): string {
-  const isBound = plan.queues.some((move) => move[field] && (move.isUpperBound || plan.filter?.isCounted === false));
-  return `${isBound ? 'up to ' : ''}${counted(plan[field], noun)}`;
+  return `${isUpperBound(plan, field) ? 'up to ' : ''}${counted(plan[field], noun)}`;
 }
 
 /** The label of the button that moves a job queue. */
@@ -80,11 +83,11 @@ export function Effect({ group, plan, hasJobs, isSkip = false }: EffectProps): J
   const noun = hasJobs ? 'job' : 'message';
   const skipped = amountOf(plan, 'skips', noun);
   const parts = [
-    skips > 0 ? `will ${skipped.startsWith('up to') ? 'skip' : 'never get'} ${skipped}` : '',
+    skips > 0 ? `will ${isUpperBound(plan, 'skips') ? 'skip' : 'never get'} ${skipped}` : '',
     repeats > 0 ? `will get ${amountOf(plan, 'repeats', noun)} again` : '',
   ].filter((part) => part !== '');
   const effect = parts.length === 0 ? `will neither skip nor repeat a ${noun}` : parts.join(' and ');
-  const uncommitted = queues.some(({ isUpperBound }) => isUpperBound) ? UNCOMMITTED : null;
+  const uncommitted = queues.some((move) => move.isUpperBound) ? UNCOMMITTED : null;
   const notes = [uncommitted, filterText(plan, hasJobs), retriesText(plan)].filter((text) => text !== null);
   return h(
     'div',

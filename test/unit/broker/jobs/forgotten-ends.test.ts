@@ -78,6 +78,9 @@ test('a group that begins behind jobs has not finished them, even if the table o
   const jobs = jobsWith({ maxGroupBeginnings: 0 });
   jobs.place('late', COUNT);
   expect(new Set(await statesOf(jobs, 'late'))).toEqual(new Set(['unknown']));
+
+  const { groups } = await jobs.ask(Op.jobState, { ...JOBS, group: 'late', id: idOf(0) });
+  expect(groups).toEqual([{ group: 'late', state: 'unknown', reason: 'the brokers have forgotten how it ended' }]);
 });
 
 test('the list of finished jobs passes over skipped ones', async () => {
