@@ -124,8 +124,13 @@ export class Applier {
 
     const isStreak = this.#streak.extend(clock.monotonicMs());
     if (!isStreak) this.applyCommitted();
-    else if (!this.#busy) this.#collecting ??= clock.setTimer(COLLECT_MS, () => this.applyCommitted());
+    else if (!this.#busy) this.#collecting ??= clock.setTimer(COLLECT_MS, this.#collected);
   }
+
+  readonly #collected = (): void => {
+    this.#collecting = null;
+    this.applyCommitted();
+  };
 
   /** Begins to apply what commitSoon() has collected. */
   applyCommitted(): void {
