@@ -10,8 +10,8 @@ const MAX_WAIT_PER_WORK = 2;
 export const MAX_GATHER_MS = 16;
 /** Weight of the newest group in the average of the leader's work. */
 const NEWEST_WEIGHT = 1 / 8;
-/** The fastest commit counts as this much slower after each group, so that a slower network or disk is noticed. */
-const FASTEST_AGING = 1.001;
+/** The fastest commit counts as this much slower after each group, so that it stands for the last few dozen groups. */
+const FASTEST_AGING = 1.02;
 
 /**
  * Decides whether the open write group waits for further entries, to save processor time.
@@ -21,8 +21,8 @@ const FASTEST_AGING = 1.001;
  * while they wait for the network or the disks. But if the processors are the limit, these rounds only delay each other.
  *
  * So a group waits for most of the senders, but only while the leader's work for a group takes longer than the fastest
- * commit. Distant replicas and slow disks therefore never cause a wait. The wait ends after twice that work, so groups
- * shrink again when the leader is idle for more than half of its time.
+ * recent commit. If distant replicas or slow disks take longer than that work, no group waits. The wait ends after twice
+ * that work, so groups shrink again when the leader is idle for more than half of its time.
  *
  * For example, 32 senders keep a leader busy for 3 ms between groups of 9, and the fastest commit took 1 ms. The next
  * group closes with 24 entries, or 6 ms after the one before it. With replicas that are 5 ms away, it closes at once.
