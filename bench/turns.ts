@@ -6,7 +6,7 @@
  * The two sizes among the flags are those of a replica. Without them, collections of the young generation take much
  * longer.
  *
- *   node --expose-gc --initial-old-space-size=128 --max-semi-space-size=1 bench/turns.ts [--only REGEXP] [--size NAME] [--runs 3] [--list]
+ *   node --expose-gc --initial-old-space-size=128 --max-semi-space-size=2 bench/turns.ts [--only REGEXP] [--size NAME] [--runs 3] [--list]
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { parseArgs } from 'node:util';

@@ -33,7 +33,7 @@ rivals_row() {
   # The log is opened with O_DSYNC, so its writes are its syncs.
   place_servers fsync,fdatasync,pwrite64,pwritev "${ports[*]}" "$((base + 1)) $((base + 11)) $((base + 21))"
   for at in 0 1 2; do
-    serve "replica-$at" node --initial-old-space-size=128 --max-semi-space-size=1 "$checkout/src/cli/main.ts" broker \
+    serve "replica-$at" node --initial-old-space-size=128 --max-semi-space-size=2 "$checkout/src/cli/main.ts" broker \
       --cluster-id bench --broker-name a --replica-id $((at + 1)) --host "$host" --port "${ports[at]}" --data-dir "$data/$1-$3/$at" \
       --auto-create-topics on --leader-priority $((at == 0)) \
       --replicas "$(printf '1@127.0.0.1:%s,2@127.0.0.1:%s,3@127.0.0.1:%s' "${ports[@]}")"

@@ -18,12 +18,13 @@ import { httpGet } from './local-ports.ts';
  * share of the heap size, which is small here: reading 200 MB/s from sockets in chunks of 64 KB caused ten full
  * collections a second, a fifth of the two cores. A larger initial old generation reduces them to one a second. The
  * chunks are freed by collections of the young generation only. One of 16 MiB fills slowly, because a message allocates
- * little. With 1 MiB, the chunks are freed before they count as growth, and each pause is short. Single sends:
- * 201,000–217,000/s with a p99 of 11–12 ms; without this 143,000–195,000/s and 18–28 ms. These settings were not
- * better: a young generation of 2 or 64 MiB, an old one of 512 MiB, --single-threaded-gc, --no-parallel-scavenge,
- * --v8-pool-size=1.
+ * little. With 1 or 2 MiB, the chunks are freed before they count as growth, and each pause is short. Single sends:
+ * 201,000–217,000/s with a p99 of 11–12 ms; without this 143,000–195,000/s and 18–28 ms. Most of such a collection is a
+ * fixed cost, so with many lone jobs the leader pauses for 17 µs a job with 2 MiB, and for 30 µs with 1 MiB. These
+ * settings were not better: a young generation of 64 MiB, an old one of 512 MiB, --single-threaded-gc,
+ * --no-parallel-scavenge, --v8-pool-size=1.
  */
-const RUNTIME_FLAGS = ['--initial-old-space-size=128', '--max-semi-space-size=1'];
+const RUNTIME_FLAGS = ['--initial-old-space-size=128', '--max-semi-space-size=2'];
 /**
  * Enables Node's compile cache by the environment, because main.ts, which enables it for its imports, is itself loaded
  * earlier. In a checkout, main.ts alone would load the type stripper into each replica, which costs 17 MB of memory.

@@ -50,7 +50,7 @@ describe('k8s/Dockerfile', () => {
     )?.text;
     // Like RUNTIME_FLAGS in src/cli/local/local-replica.ts, which has the reasons.
     expect(wrapper).toContain(
-      'exec node --initial-old-space-size=128 --max-semi-space-size=1 /app/dist/cli/main.js "$@"',
+      'exec node --initial-old-space-size=128 --max-semi-space-size=2 /app/dist/cli/main.js "$@"',
     );
   });
 });
