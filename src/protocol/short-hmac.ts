@@ -1,36 +1,41 @@
+import { hash } from 'node:crypto';
 import { assert } from '../base/assert.ts';
-import { PrefixedSha256, SHA256_BLOCK_BYTES, SHA256_BYTES } from './sha256.ts';
 
-const INNER_PAD = 0x36;
-const OUTER_PAD = 0x5c;
+const BLOCK_BYTES = 64;
+const DIGEST_BYTES = 32;
 
 /**
- * HMAC-SHA-256 (RFC 2104) of short messages, over reused memory. createHmac() creates objects that cost many times as
- * much as hashing a hundred bytes.
+ * HMAC-SHA-256 (RFC 2104) of short messages, by two one-shot hashes over reused memory. createHmac() creates objects
+ * that cost several times as much as hashing a hundred bytes. The hashes are returned as strings, because a buffer has
+ * memory outside of V8's heap: it takes three times as long to create and triggers full garbage collections.
  */
 export class ShortHmac {
   /** Memory into which the caller writes the message. */
   readonly message: Uint8Array;
-  readonly #inner: PrefixedSha256;
-  readonly #outer: PrefixedSha256;
-  readonly #digest = new Uint8Array(SHA256_BYTES);
+  readonly #inner: Uint8Array;
+  readonly #outer = new Uint8Array(BLOCK_BYTES + DIGEST_BYTES);
+  readonly #digest = new Uint8Array(DIGEST_BYTES);
 
   /** @param key at most 64 bytes @param maxBytes maximum size of a message */
   constructor(key: Uint8Array, maxBytes: number) {
-    assert(key.length <= SHA256_BLOCK_BYTES, 'MAC key longer than a block');
-    this.message = new Uint8Array(maxBytes);
-    this.#inner = new PrefixedSha256(paddedKey(key, INNER_PAD));
-    this.#outer = new PrefixedSha256(paddedKey(key, OUTER_PAD));
+    assert(key.length <= BLOCK_BYTES, 'MAC key longer than a block');
+    this.#inner = new Uint8Array(BLOCK_BYTES + maxBytes);
+    this.message = this.#inner.subarray(BLOCK_BYTES);
+    for (let i = 0; i < BLOCK_BYTES; i++) {
+      this.#inner[i] = (key[i] ?? 0) ^ 0x36;
+      this.#outer[i] = (key[i] ?? 0) ^ 0x5c;
+    }
   }
 
   /** Computes the MAC of the first `sizeBytes` of `message`. @returns 32 bytes, valid until the next call */
   digest(sizeBytes: number): Uint8Array {
-    this.#inner.digest(this.message, sizeBytes, this.#digest);
-    this.#outer.digest(this.#digest, SHA256_BYTES, this.#digest);
+    layHash(this.#inner.subarray(0, BLOCK_BYTES + sizeBytes), this.#outer, BLOCK_BYTES);
+    layHash(this.#outer, this.#digest, 0);
     return this.#digest;
   }
 }
 
-function paddedKey(key: Uint8Array, pad: number): Uint8Array {
-  return new Uint8Array(SHA256_BLOCK_BYTES).map((_, i) => (key[i] ?? 0) ^ pad);
+function layHash(message: Uint8Array, into: Uint8Array, at: number): void {
+  const digest = hash('sha256', message, 'binary');
+  for (let i = 0; i < DIGEST_BYTES; i++) into[at + i] = digest.charCodeAt(i);
 }
