@@ -1,4 +1,5 @@
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { PopSearch } from '../../../../../src/broker/jobs/pop/serving/search.ts';
 import { dedupProperties } from '../../../../../src/protocol/dedup.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
 import { makeBatch } from '../../../../tools/support/fake-broker.ts';
@@ -21,6 +22,20 @@ test('a parked pop is answered by the commit that stores its message', async () 
   expect(worker.answers.has(id)).toBe(false);
   broker.replica.commit();
   expect(worker.answers.get(id)).toMatchObject({ baseOffset: 1, count: 1, batches: [{ baseOffset: 1 }] });
+});
+
+test('the other pops search once for that commit, and stay parked for the next send', async () => {
+  const { broker, worker, send } = await caughtUp();
+  const other = broker.beginPop(worker, { waitMs: 20_000 });
+  const searches = vi.spyOn(PopSearch.prototype, 'find');
+  onTestFinished(() => searches.mockRestore());
+
+  send(1);
+  broker.replica.commit();
+  expect(searches).toHaveBeenCalledTimes(1);
+
+  send(2);
+  expect(await broker.answer(worker, other)).toMatchObject({ baseOffset: 2, count: 1 });
 });
 
 test('it is parked again after each send that stores nothing', async () => {
