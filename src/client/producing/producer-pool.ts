@@ -55,8 +55,8 @@ export class ProducerPool {
    * Selectors may differ, because a function that is written in the call is a new one each time.
    * @throws LedgerError BAD_REQUEST
    */
-  settings(options: ProducerOptions): ProducerSettings {
-    const settings = producerSettings(options);
+  settings(options: ProducerOptions, sendsJobs: boolean): ProducerSettings {
+    const settings = producerSettings(options, sendsJobs);
     return this.#idle.findLast(({ core }) => isSame(core.settings, settings))?.core.settings ?? settings;
   }
 

@@ -26,13 +26,16 @@ export interface ProducerSettings {
   readonly replication: number;
   readonly messageQueueSelector: MessageQueueSelector;
   readonly sendLatencyFaultEnable: boolean;
+  /** No option: the producer belongs to job queues (queue-rotation.ts). */
+  readonly sendsJobs: boolean;
 }
 
 /** @throws LedgerError BAD_REQUEST */
-export function producerSettings(given: ProducerOptions): ProducerSettings {
+export function producerSettings(given: ProducerOptions, sendsJobs = false): ProducerSettings {
   const options = withDefaults(PRODUCER_DEFAULTS, PRODUCER_OPTIONS.read(given));
   return {
     ...options,
+    sendsJobs,
     maxQuotaWaitMs: options.maxQuotaWaitMs ?? Number.POSITIVE_INFINITY,
     retryBackoff: {
       baseMs: options.retryBackoffBaseMs,

@@ -3,6 +3,7 @@ import { LedgerError } from '../../protocol/errors.ts';
 import type { ClientIo } from '../connections/link.ts';
 import type { KnownTopic, Router } from '../connections/router.ts';
 import type { MessageQueue } from '../messages/message-queue.ts';
+import type { ProducerSettings } from './producer-settings.ts';
 import { QueueRotation } from './queue-rotation.ts';
 import { BufferShare } from './send-buffer.ts';
 import type { SendQueue } from './send-queue.ts';
@@ -40,11 +41,13 @@ export class ProducerTopic {
   /** By brokerName, then queueId. */
   readonly #queues = new Map<string, SendQueue[]>();
 
-  constructor(name: string, io: ClientIo, router: Router, deliveryTimeoutMs: number, owner: TopicOwner) {
+  constructor(name: string, io: ClientIo, router: Router, settings: ProducerSettings, owner: TopicOwner) {
+    const { deliveryTimeoutMs, sendsJobs } = settings;
     this.name = name;
     this.#router = router;
     this.#owner = owner;
-    this.#newRotation = () => new QueueRotation(io.random, (brokerName) => owner.admits(brokerName));
+    this.#newRotation = () =>
+      new QueueRotation(io.random, (brokerName) => owner.admits(brokerName), sendsJobs ? io.clock : null);
     this.rotations = [this.#newRotation()];
     this.unrouted = new UnroutedSends(io.clock, router, name, deliveryTimeoutMs, (found) =>
       found ? this.refresh() : owner.notFound(),
