@@ -24,6 +24,7 @@ import type { RequestBody, ResponseBody } from '../../../protocol/operations.ts'
 import type { Session } from '../../requests/session.ts';
 import type { Candidate, Scope } from '../lists/candidates.ts';
 import { Rows } from '../lists/rows.ts';
+import { Sieve } from '../lists/sieve.ts';
 import { CANDIDATES } from '../lists/sources.ts';
 import { QueueEnds } from '../state/queue-ends.ts';
 import { checkMayFilter, isNarrowed, MAX_FOUND, MIN_WALK_MS, type RemovalParts } from './bulk-removal.ts';
@@ -62,7 +63,7 @@ export class ForcedRemoval {
     const { from, to = topic.queues.map(({ nextOffset }) => nextOffset) } = request;
     const copies = this.#parts.copiesOf(group);
     const candidates = (): AsyncIterable<Candidate | Pick<Candidate, 'place'>> =>
-      from === undefined ? CANDIDATES.inProgress(scope, []) : jobsBetween(scope, from, to, request.isFurtherWalk);
+      from === undefined ? CANDIDATES.inProgress(scope, []) : jobsBetween(scope, request, from, to);
     const { unfinished, matched, last } = await entries.steadily(
       () => this.#find(scope, request, candidates(), copies, endMs),
       () => false,
@@ -116,20 +117,26 @@ export class ForcedRemoval {
   }
 }
 
-/** @param includesEnded begins at `from`, and not at the oldest unfinished job of each queue */
+/** The first walk begins at the oldest unfinished job of each queue. A further one also needs the ended jobs. */
 async function* jobsBetween(
-  { context: { state }, group, topic }: Scope,
+  { context: { state }, reader, group, topic }: Scope,
+  request: Request,
   from: readonly number[],
   to: readonly number[],
-  includesEnded: boolean,
 ): AsyncGenerator<Candidate> {
+  const sieve = Sieve.for(reader, request);
   for (const queue of topic.queues) {
     const { queueId } = queue;
-    const oldest = includesEnded ? queue.minOffset : new QueueEnds(state, group, queue).firstLeft;
+    const ends = new QueueEnds(state, group, queue);
+    const oldest = request.isFurtherWalk ? queue.minOffset : ends.firstLeft;
     const first = Math.max(from[queueId] ?? 0, oldest);
     const end = Math.min(to[queueId] ?? 0, queue.nextOffset);
 
-    for (let offset = queue.gaps.skip(first); offset < end; offset = queue.gaps.skip(offset + 1))
-      yield { place: [queueId, offset], queue, offset };
+    for (let offset = queue.gaps.skip(first); offset < end; offset = queue.gaps.skip(offset + 1)) {
+      // The first walk reads no ended job, so the sieve must not read those either.
+      const isRead = offset >= queue.minOffset && (request.isFurtherWalk || ends.endOf(offset) === null);
+      if (sieve !== null && isRead) offset = await sieve.firstFrom(queue, offset);
+      if (offset < end && !queue.gaps.has(offset)) yield { place: [queueId, offset], queue, offset };
+    }
   }
 }

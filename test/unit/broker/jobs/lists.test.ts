@@ -134,7 +134,7 @@ test('a search that runs out of time has a cursor, even without rows', async () 
     makeBatch({ idHigh, tags: numbers(40).map((i) => (i === 37 ? 'rare' : 'usual')) }),
   );
   let nowMs = lists.broker.clock.monotonicMs();
-  lists.broker.clock.monotonicMs = () => (nowMs += 100);
+  lists.broker.clock.monotonicMs = () => (nowMs += 600);
   const pages = await lists.pages('waiting', { tag: 'rare' });
   expect([pages[0], pages.flat()]).toEqual([[], [37]]);
 });
