@@ -13,9 +13,11 @@ import { CALL_ROWS } from './job-features/rows/calls.ts';
 import { COMMAND_ROWS } from './job-features/rows/commands.ts';
 import { FAILURE_ROWS } from './job-features/rows/failures.ts';
 import { GRPC_ROWS } from './job-features/rows/grpc.ts';
+import { HISTORY_ROWS } from './job-features/rows/history.ts';
 import { HTTP_ROWS } from './job-features/rows/http.ts';
 import { KEY_ROWS } from './job-features/rows/keys.ts';
 import { LIST_ROWS } from './job-features/rows/lists.ts';
+import { STEERING_ROWS } from './job-features/rows/steering.ts';
 import { STREAM_ROWS } from './job-features/rows/stream.ts';
 import { WORKER_ROWS } from './job-features/rows/worker.ts';
 
@@ -30,6 +32,8 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
   grpc: GRPC_ROWS,
   commands: COMMAND_ROWS,
   lists: LIST_ROWS,
+  histories: HISTORY_ROWS,
+  steering: STEERING_ROWS,
 };
 
 const { values } = parseArgs({

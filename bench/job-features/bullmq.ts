@@ -19,10 +19,16 @@ interface BullWorker extends Closable {
   waitUntilReady(): Promise<unknown>;
 }
 
+interface BullEvents extends Closable {
+  on(event: string, listener: () => void): unknown;
+  setMaxListeners(count: number): unknown;
+}
+
 export interface BullJob {
   readonly id: string;
   readonly data: string;
   readonly token: string;
+  changePriority(options: object): Promise<void>;
   updateProgress(progress: number): Promise<void>;
   moveToDelayed(timeMs: number, token: string): Promise<void>;
   getChildrenValues(): Promise<Record<string, number>>;
@@ -32,7 +38,10 @@ export interface BullJob {
 export interface BullQueue extends Closable {
   readonly name: string;
   add(name: string, data: string, options: object): Promise<BullJob>;
-  addBulk(jobs: readonly object[]): Promise<unknown>;
+  addBulk(jobs: readonly object[]): Promise<BullJob[]>;
+  getJob(id: string): Promise<BullJob | undefined>;
+  getJobLogs(id: string): Promise<unknown>;
+  remove(id: string): Promise<number>;
   getJobCounts(...states: readonly string[]): Promise<Record<string, number>>;
   getJobs(states: readonly string[], first: number, last: number, isAscending: boolean): Promise<BullJob[]>;
   setGlobalConcurrency(jobs: number): Promise<unknown>;
@@ -47,7 +56,7 @@ export interface BullQueue extends Closable {
 interface Library {
   readonly Queue: new (name: string, options: object) => BullQueue;
   readonly Worker: new (name: string, handler: (job: BullJob) => Promise<unknown>, options: object) => BullWorker;
-  readonly QueueEvents: new (name: string, options: object) => Closable & { setMaxListeners(count: number): unknown };
+  readonly QueueEvents: new (name: string, options: object) => BullEvents;
   readonly FlowProducer: new (options: object) => Closable & { add(flow: object): Promise<{ job: BullJob }> };
   readonly DelayedError: new () => Error;
 }

@@ -34,7 +34,12 @@ export async function measurePart(rows: readonly Row[], { rounds, isAlone, sizeO
   await using bull = isAlone || rows.every(({ bullmq }) => bullmq === undefined) ? null : await Bull.start();
   const measured = rows.map((row): Measured => ({ row, size: sizeOf(row), rounds: [], hasFailed: false }));
 
-  // Round 0 is the warm-up.
+  for (const row of new Set(rows.flatMap(({ warmUp }) => warmUp ?? []))) {
+    await inTime(row.ours(ours, sizeOf(row)));
+    if (bull !== null && row.bullmq !== undefined) await inTime(row.bullmq(bull, sizeOf(row)));
+  }
+
+  // Round 0 is the warm-up of each row's own load.
   for (let round = 0; round <= rounds; round++) {
     const known = new Map<Row, Promise<number>>();
     const ourRate = (row: Row): Promise<number> =>

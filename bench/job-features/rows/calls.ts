@@ -1,7 +1,7 @@
 /** Callers add a job or a chain, and await its result: the number of jobs that have led to it. */
 import assert from 'node:assert/strict';
 import type { AddedJob } from '../../../src/index.ts';
-import type { Row } from '../row.ts';
+import { type Row, WARM_UP_SIZE } from '../row.ts';
 import { bodyOf, rateOfLoops } from '../work.ts';
 
 const STEPS = 10;
@@ -55,9 +55,11 @@ const calling = (name: string, title: string, callers: number, steps: number, si
   },
 });
 
+const warmUp = calling('warm-callers', 'the warm-up of all callers', 64, 1, WARM_UP_SIZE);
+
 export const CALL_ROWS: readonly Row[] = [
   calling('callers-64', '64 callers add a job and await its result', 64, 1, 6_000),
   calling('caller', 'one such caller', 1, 1, 400),
   calling('chains-16', `chains of ${STEPS} steps, 16 at once`, 16, STEPS, 300),
   calling('chain', `chains of ${STEPS} steps, one at a time`, 1, STEPS, 40),
-];
+].map((row) => ({ ...row, warmUp }));

@@ -1,11 +1,9 @@
 import assert from 'node:assert/strict';
-import { Agent, type IncomingMessage, request } from 'node:http';
-import { text } from 'node:stream/consumers';
-import type { JobQueue } from '../../../src/index.ts';
 import { needWrk, postFor } from '../../wrk.ts';
 import { checkBullCounts } from '../bullmq.ts';
-import { checkCounts, type Ours } from '../ours.ts';
-import type { Row } from '../row.ts';
+import { call, urlOf } from '../http.ts';
+import { checkCounts } from '../ours.ts';
+import { type Row, WARM_UP_SIZE } from '../row.ts';
 import { bodyOf, drainRate, numberOf, rateOf, rateOfLoops, Tally, times } from '../work.ts';
 import { PLAIN_ADD } from './add.ts';
 import { PLAIN_WORKER } from './worker.ts';
@@ -20,25 +18,10 @@ interface Taken {
   readonly jobs: readonly { readonly receipt: string; readonly body: string }[];
 }
 
-const agent = new Agent({ keepAlive: true });
-
-async function post(url: string, body = '', headers: Readonly<Record<string, string>> = {}): Promise<string> {
-  const response = await new Promise<IncomingMessage>((resolve, reject) =>
-    request(url, { method: 'POST', agent, headers }, resolve).on('error', reject).end(body),
-  );
-  const answer = await text(response);
-  assert((response.statusCode ?? 0) < 300, `${url}: ${response.statusCode} ${answer}`);
-  return answer;
-}
-
-async function urlOf(ours: Ours, { name }: JobQueue): Promise<string> {
-  return `${(await ours.leader()).endpoint.replace('ws', 'http')}/v1/queues/${name}`;
-}
-
 /** Works as the guide's workers do, one job at a time, until no job waits. */
 async function work(url: string, done: Tally): Promise<void> {
   const take = async (path: string): Promise<Taken['jobs'][number] | undefined> =>
-    (JSON.parse(await post(`${url}/${path}`, '', { Prefer: 'wait=0' })) as Taken).jobs[0];
+    (JSON.parse(await call('POST', `${url}/${path}`, '', { Prefer: 'wait=0' })) as Taken).jobs[0];
 
   for (let job = await take('take'); job !== undefined;) {
     done.add(numberOf(job.body));
@@ -92,24 +75,28 @@ const NODE_SENDERS: Row = {
   },
 };
 
-export const HTTP_ROWS: readonly Row[] = [
-  {
-    name: 'http-senders',
-    title: `${SENDERS} senders over HTTP wait for each answer; plain: in Node`,
-    size: 2 * JOBS_FOR_A_SECOND,
-    plain: NODE_SENDERS,
-    async ours(ours, size) {
-      needWrk();
-      const queue = await ours.newQueue();
-      const url = `${await urlOf(ours, queue)}/jobs`;
-      const { requests, seconds } = await postFor(url, bodyOf(0), SENDERS, Math.ceil(size / JOBS_FOR_A_SECOND));
+const HTTP_SENDERS: Row = {
+  name: 'http-senders',
+  title: `${SENDERS} senders over HTTP wait for each answer; plain: in Node`,
+  size: 2 * JOBS_FOR_A_SECOND,
+  plain: NODE_SENDERS,
+  async ours(ours, size) {
+    needWrk();
+    const queue = await ours.newQueue();
+    const url = `${await urlOf(ours, queue)}/jobs`;
+    const { requests, seconds } = await postFor(url, bodyOf(0), SENDERS, Math.ceil(size / JOBS_FOR_A_SECOND));
 
-      // wrk does not wait for its last requests.
-      const { waiting } = await queue.counts();
-      assert(waiting >= requests && waiting <= requests + SENDERS, `${requests} requests have added ${waiting} jobs`);
-      return requests / seconds;
-    },
+    // wrk does not wait for its last requests.
+    const { waiting } = await queue.counts();
+    assert(waiting >= requests && waiting <= requests + SENDERS, `${requests} requests have added ${waiting} jobs`);
+    return requests / seconds;
   },
+};
+
+const WARM_WORKERS: Row = { ...workers(64), size: WARM_UP_SIZE };
+
+export const HTTP_ROWS: readonly Row[] = [
+  { ...HTTP_SENDERS, warmUp: { ...HTTP_SENDERS, size: WARM_UP_SIZE } },
   {
     name: 'http-bulks',
     title: `${BULK_SENDERS} senders post bulks of ${BULK_JOBS.toLocaleString('en')}`,
@@ -121,12 +108,12 @@ export const HTTP_ROWS: readonly Row[] = [
       const bulk = JSON.stringify({ jobs: times(BULK_JOBS, (at) => ({ body: bodyOf(at) })) });
       const bulks = Math.ceil(size / BULK_JOBS);
       const rate = await rateOfLoops(BULK_SENDERS, bulks, () =>
-        post(url, bulk, { 'Content-Type': 'application/json' }),
+        call('POST', url, bulk, { 'Content-Type': 'application/json' }),
       );
       await checkCounts(queue, { waiting: bulks * BULK_JOBS });
       return rate * BULK_JOBS;
     },
   },
-  workers(16),
-  workers(64),
+  { ...workers(16), warmUp: WARM_WORKERS },
+  { ...workers(64), warmUp: WARM_WORKERS },
 ];
