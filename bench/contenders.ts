@@ -11,6 +11,7 @@ export const TITLES: Readonly<Record<string, string>> = {
   nats: 'NATS',
   bullmq: 'BullMQ, no replicas',
   'nats-go': 'NATS, Go client',
+  floor: 'the floor',
   before: `LedgerMQ at ${process.env['BEFORE']}`,
 };
 
@@ -25,11 +26,12 @@ function run(script: string, ...row: string[]): string | null {
   return null;
 }
 
-/** @returns no result if the script has failed */
+/** @returns no result if the script has failed, or lacks the row */
 export function measure<Result>(script: string, row: string): Result[] {
   const line = run(script, row);
-  if (line !== null) console.error(line);
-  return line === null ? [] : [JSON.parse(line) as Result];
+  if (line === null || line === '') return [];
+  console.error(line);
+  return [JSON.parse(line) as Result];
 }
 
 function refuse(cause: string): never {

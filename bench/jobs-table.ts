@@ -4,23 +4,24 @@
  */
 import { measure, prepare, printTable, TITLES } from './contenders.ts';
 import { cell, markdownTable } from './ranges.ts';
-import type { Figures, Paced } from './rivals/jobs/measure.ts';
+import type { Figures, LiveFigures, Paced } from './rivals/jobs/measure.ts';
 
 /** The lists have an element for each round that has not failed. */
 export interface Column {
   readonly title: string;
-  readonly near: Figures[];
+  readonly near: (LiveFigures & Partial<Figures>)[];
   readonly distant: Paced[];
 }
 
 function latency(rounds: readonly Paced[]): string {
+  if (rounds.length === 0) return cell([]);
   const missed = rounds.filter(({ holds }) => !holds).length;
   const remark = missed === 0 ? '' : `; not held in ${missed} of ${rounds.length}`;
   return `${cell(rounds.map(({ p50Ms }) => p50Ms))}; ${cell(rounds.map(({ p99Ms }) => p99Ms))}${remark}`;
 }
 
 const ROWS: Readonly<Record<string, (column: Column) => string>> = {
-  'highest rate that holds, jobs a second': ({ near }) => cell(near.map(({ highestRate }) => highestRate)),
+  'highest rate that holds, jobs a second': ({ near }) => cell(near.flatMap(({ highestRate }) => highestRate ?? [])),
   'at 200 a second: p50; p99 in ms': ({ near }) => latency(near.map(({ at200 }) => at200)),
   'at 200 a second: processor time for a job in ms': ({ near }) => cell(near.map(({ at200 }) => at200.cpuMs)),
   'at 2,000 a second: p50; p99 in ms': ({ near }) => latency(near.map(({ at2000 }) => at2000)),
@@ -29,7 +30,7 @@ const ROWS: Readonly<Record<string, (column: Column) => string>> = {
     cell(near.map(({ smallClients }) => smallClients.rate)),
   '32 such clients: processor time for a job in ms': ({ near }) =>
     cell(near.map(({ smallClients }) => smallClients.cpuMs)),
-  'an old backlog, jobs a second': ({ near }) => cell(near.map(({ backlogRate }) => backlogRate)),
+  'an old backlog, jobs a second': ({ near }) => cell(near.flatMap(({ backlogRate }) => backlogRate ?? [])),
   'at 200 a second, with 1 ms between replicas and for each sync: p50; p99 in ms': ({ distant }) => latency(distant),
 };
 
@@ -46,7 +47,7 @@ function measureAll(scripts: readonly string[], rounds: number): Column[] {
   for (let round = 1; round <= rounds; round++) {
     for (const [script, { near, distant }] of columns) {
       console.error(`round ${round} of ${rounds}: ${script}`);
-      near.push(...measure<Figures>(script, 'jobs'));
+      near.push(...measure<LiveFigures>(script, 'jobs'));
       distant.push(...measure<Paced>(script, 'jobs-distant'));
     }
   }
@@ -54,6 +55,6 @@ function measureAll(scripts: readonly string[], rounds: number): Column[] {
 }
 
 if (import.meta.main) {
-  const { scripts, rounds } = prepare('nats bullmq nats-go');
+  const { scripts, rounds } = prepare('nats bullmq nats-go floor');
   printTable(jobsTable(measureAll(scripts, rounds)), rounds);
 }

@@ -54,11 +54,15 @@ export interface Paced extends Worked {
   readonly holds: boolean;
 }
 
-export interface Figures {
-  readonly highestRate: number;
+/** The figures that need only one queue whose worker keeps up. The floor has no others. */
+export interface LiveFigures {
   readonly at200: Paced;
   readonly at2000: Paced;
   readonly smallClients: Worked;
+}
+
+export interface Figures extends LiveFigures {
+  readonly highestRate: number;
   readonly backlogRate: number;
   /**
    * For one job of the backlog, from files and sockets. It shows whether the servers had the jobs in their own memory.
@@ -139,6 +143,13 @@ async function measureSmallClients(): Promise<Worked> {
   return addAndWork({ ...step, seconds: SECONDS });
 }
 
+async function measureLive(): Promise<LiveFigures> {
+  await warmUp();
+  const at200 = await pace(200, SECONDS);
+  const at2000 = await pace(2000, SECONDS);
+  return { at200, at2000, smallClients: await measureSmallClients() };
+}
+
 async function measureNear(): Promise<Figures> {
   // The rehearsal's single jobs push the old ones out of the brokers' memory, however little the other steps write. Its
   // drain warms up the code, and fills the caches for reads with other jobs. Each backlog is read only once.
@@ -147,17 +158,14 @@ async function measureNear(): Promise<Figures> {
   for (const backlog of [old, rehearsal])
     await adder.run({ kind: 'send', ...backlog, senders: BACKLOG_SENDERS, seconds: UNLIMITED });
 
-  await warmUp();
-  const at200 = await pace(200, SECONDS);
-  const at2000 = await pace(2000, SECONDS);
-  const smallClients = await measureSmallClients();
+  const live = await measureLive();
   const highest = await highestRate(async (rate) => (await pace(rate, SECONDS / 6)).holds);
 
   await worker.run({ kind: 'drain', ...rehearsal });
   const beforeBytes = readBytes();
   const { jobs, seconds } = await worker.run({ kind: 'drain', ...old });
   const backlogReadBytes = (readBytes() - beforeBytes) / jobs;
-  return { highestRate: highest, at200, at2000, smallClients, backlogRate: jobs / seconds, backlogReadBytes };
+  return { highestRate: highest, ...live, backlogRate: jobs / seconds, backlogReadBytes };
 }
 
 async function measureDistant(): Promise<Paced> {
@@ -165,5 +173,6 @@ async function measureDistant(): Promise<Paced> {
   return pace(200, SECONDS);
 }
 
-console.log(JSON.stringify(await (row === 'jobs' ? measureNear() : measureDistant())));
+const ROWS = { jobs: measureNear, 'jobs-live': measureLive, 'jobs-distant': measureDistant };
+console.log(JSON.stringify(await ROWS[row as keyof typeof ROWS]()));
 process.exit();

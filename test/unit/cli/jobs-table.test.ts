@@ -39,6 +39,13 @@ test('the table has the median and the range of each figure, and marks rates tha
     '9,900',
     '0.15',
     '22,000',
-    '–; –',
+    '–',
   ]);
+});
+
+test('the floor has a dash in the rows that it lacks', () => {
+  const paced = { rate: 200, p50Ms: 1, p99Ms: 2, cpuMs: 0.5, mainThreadMs: 0.1, holds: true };
+  const table = jobsTable([{ title: 'A', near: [{ at200: paced, at2000: paced, smallClients: paced }], distant: [] }]);
+  const cells = table.split('\n').map((line) => line.split('|')[2]?.trim());
+  expect(cells.slice(2)).toEqual(['–', '1; 2', '0.5', '1; 2', '0.5', '200', '0.5', '–', '–']);
 });
