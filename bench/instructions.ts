@@ -7,7 +7,7 @@ import { globSync, mkdtempDisposableSync, realpathSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Command, InvalidArgumentError } from 'commander';
-import { PARTIES, sourcesByLine, writeBundles } from './instructions/bundles.ts';
+import { PARTIES, readSourceMaps, writeBundles } from './instructions/bundles.ts';
 import { readCallgrind } from './instructions/callgrind.ts';
 import type { Counts } from './instructions/probe.ts';
 import { type Bill, billOf, type Payer, type Sample } from './instructions/stacks.ts';
@@ -48,18 +48,18 @@ const CALLGRIND_FLAGS = [
 /** V8 lists the code that it generates, and calls its built-in functions at the addresses that have symbols. */
 const NAMING_FLAGS = ['--perf-basic-prof', '--perf-basic-prof-path=.', '--no-short-builtin-calls'];
 
-function probe<Result>(command: readonly string[], mode: string, directory: string, options: Options): Result {
+function probe(command: readonly string[], mode: string, directory: string, options: Options): string {
   const [program = '', ...flags] = command;
-  const args = [join(import.meta.dirname, 'instructions/probe.ts'), mode, directory, options.warmUp, options.jobs];
+  const args = ['probe.mjs', mode, directory, options.warmUp, options.jobs];
   const settings = { cwd: directory, encoding: 'utf8', maxBuffer: 1 << 28 } as const;
-  return JSON.parse(execFileSync(program, [...flags, ...NODE_FLAGS, ...args.map(String)], settings)) as Result;
+  return execFileSync(program, [...flags, ...NODE_FLAGS, ...args.map(String)], settings);
 }
 
 function countInstructions(directory: string, options: Options): Sample[] {
   const command = ['valgrind', ...CALLGRIND_FLAGS, process.execPath, ...NAMING_FLAGS];
-  const { jobs } = probe<{ jobs: number }>(command, 'instructions', directory, options);
+  probe(command, 'instructions', directory, options);
   const [perfMap = ''] = globSync('perf-*.map', { cwd: directory });
-  return readCallgrind(join(directory, 'callgrind.out'), join(directory, perfMap), jobs);
+  return readCallgrind(join(directory, 'callgrind.out'), join(directory, perfMap), options.jobs);
 }
 
 const format = (value = 0, digits = 0): string =>
@@ -86,7 +86,7 @@ function wholeNumber(text: string): number {
 const command = new Command('node bench/instructions.ts')
   .option('--checkout <path>', 'the checkout to measure, with its node_modules', join(import.meta.dirname, '..'))
   .option('--quick', 'leaves out the instructions, and needs no Valgrind')
-  .option('--warm-up <jobs>', 'jobs before the measurement', wholeNumber, 1_500)
+  .option('--warm-up <jobs>', 'jobs before the measurement', wholeNumber, 1_000)
   .option('--jobs <jobs>', 'jobs of the measurement', wholeNumber, 600)
   .option('--top <functions>', 'length of the lists of functions', wholeNumber, 25);
 const options = command.parse().opts<Options>();
@@ -95,12 +95,13 @@ if (!options.quick && spawnSync('valgrind', ['--version']).status !== 0)
 
 using directory = mkdtempDisposableSync(join(tmpdir(), 'ledgermq-instructions-'));
 await writeBundles(realpathSync(options.checkout), directory.path);
-const sources = sourcesByLine(directory.path);
+const sourceOf = readSourceMaps(directory.path);
 
-const { jobsPerRound, counts, allocations } = probe<Counts>([process.execPath], 'counts', directory.path, options);
+const counted = probe([process.execPath], 'counts', directory.path, options);
+const { jobsPerRound, counts, allocations } = JSON.parse(counted) as Counts;
 const bills = Object.entries({
-  ...(options.quick ? {} : { instructions: billOf(countInstructions(directory.path, options), sources) }),
-  'allocated bytes': billOf(allocations, sources),
+  ...(options.quick ? {} : { instructions: billOf(countInstructions(directory.path, options), sourceOf) }),
+  'allocated bytes': billOf(allocations, sourceOf),
 });
 
 const rows = [

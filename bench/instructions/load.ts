@@ -10,19 +10,22 @@ import { EventKind } from '../../test/sim/scheduler.ts';
 import type * as toy from '../../test/sim/toy.ts';
 import type { Party } from './bundles.ts';
 
+/** The bundle of a party has only the exports that the party uses here. */
 type Product = typeof client & typeof server & typeof config & typeof turns;
 
 const CLIENTS = 32;
 const PORT = 7460;
 const REPLICAS = [1, 2, 3].map((replicaId) => ({ replicaId, host: `replica${replicaId}`, port: PORT }));
 const STEP_US = 2_000;
+/** Time for the last acknowledgements to be sent and applied. */
+const ACKNOWLEDGING_US = 20_000;
 /** A working load needs far less simulated time for its start, and for each job. */
 const STALL_US = 60_000_000;
 /**
- * Work takes no simulated time, so each request would arrive in a turn of its own. With these durations of a turn and of
- * a sync, nearly eight jobs share a round. On real processes, it is about nine.
+ * Work takes no simulated time, so each request would arrive in a turn of its own. With these durations of a turn and
+ * of a sync, rounds are nearly as large as on real processes.
  */
-const TURN_US = 100;
+const TURN_US = 200;
 const DISK_MS = 1;
 /** Makes a job about 200 bytes of JSON. */
 const TEXT = 'a'.repeat(165);
@@ -31,10 +34,11 @@ export class Load {
   readonly world: toy.ToyWorld;
   /** By the name of the simulated process. */
   readonly parties = new Map<string, Party>();
-  /** Jobs that the handler has had. */
-  jobs = 0;
   readonly #directory: string;
   readonly #servers: server.Server[] = [];
+  #addUpTo: ((lastOrder: number) => void) | null = null;
+  /** Jobs that the handler has had. */
+  #worked = 0;
 
   constructor(directory: string, simulator: typeof toy) {
     this.#directory = directory;
@@ -60,30 +64,37 @@ export class Load {
       const queue = queueOf(product, io);
       await queue.create();
       await queue.work(async ({ data }) => {
-        if (data.order > 0) this.jobs++;
+        if (data.order > 0) this.#worked++;
       });
       isWorking = true;
     });
     await this.#until(() => isWorking);
 
-    let order = 0;
-    const newJob = () => ({ order: ++order, text: TEXT });
-    this.#startProcess('clients', 'clients', this.#productOf('clients'), (product, io) => {
-      const addForever = async (): Promise<never> => {
-        for (const queue = queueOf(product, io); ;) await queue.add(newJob());
+    this.#startProcess('clients', 'clients', this.#productOf('clients'), async (product, io) => {
+      const queues = Array.from({ length: CLIENTS }, () => queueOf(product, io));
+      let order = 0;
+      const addAll = async (queue: (typeof queues)[number], lastOrder: number): Promise<void> => {
+        while (order < lastOrder) await queue.add({ order: ++order, text: TEXT });
       };
-      return Promise.all(Array.from({ length: CLIENTS }, addForever));
+      this.#addUpTo = (lastOrder) =>
+        io.clock.defer(() => {
+          // A rejection fails the simulation.
+          for (const queue of queues) void addAll(queue, lastOrder);
+        });
     });
+    await this.#until(() => this.#addUpTo !== null);
   }
 
-  /** Lets time pass until the worker has had at least so many further jobs. @returns their exact number */
-  async run(jobs: number): Promise<number> {
-    const before = this.jobs;
-    while (this.jobs < before + jobs) {
-      const seen = this.jobs;
-      await this.#until(() => this.jobs > seen);
+  /** Adds so many jobs, and works them. Nothing is in flight before or after, so a count has all their work. */
+  async run(jobs: number): Promise<void> {
+    const lastOrder = this.#worked + jobs;
+    this.#addUpTo?.(lastOrder);
+    while (this.#worked < lastOrder) {
+      const before = this.#worked;
+      await this.#until(() => this.#worked > before);
     }
-    return this.jobs - before;
+    const { scheduler } = this.world;
+    await scheduler.run(scheduler.nowUs + ACKNOWLEDGING_US);
   }
 
   #startReplicas(party: Party, members: typeof REPLICAS): void {
@@ -114,7 +125,7 @@ export class Load {
   async #until(holds: () => boolean): Promise<void> {
     const { scheduler, failures } = this.world;
     for (const endUs = scheduler.nowUs + STALL_US; !holds();) {
-      if (scheduler.nowUs > endUs) throw new Error(`the load has stalled after ${this.jobs} jobs`);
+      if (scheduler.nowUs > endUs) throw new Error(`the load has stalled after ${this.#worked} jobs`);
       await scheduler.run(scheduler.nowUs + STEP_US);
       if (failures.length > 0) throw failures[0];
     }

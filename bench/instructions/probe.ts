@@ -1,5 +1,5 @@
 /**
- * Runs the load in a process with the meter's flags, and prints its findings as JSON:
+ * Runs the load in a process with the meter's flags, and prints the counts as JSON. Callgrind writes its own file:
  * `node probe.ts counts|instructions DIRECTORY WARM_UP_JOBS JOBS`
  */
 import { execFile } from 'node:child_process';
@@ -33,20 +33,20 @@ async function sampleAllocations(): Promise<Sample[]> {
   const garbage = { includeObjectsCollectedByMajorGC: true, includeObjectsCollectedByMinorGC: true };
   session.connect();
   await session.post('HeapProfiler.startSampling', { samplingInterval: SAMPLED_BYTES, ...garbage });
-  const jobs = await load.run(JOBS);
+  await load.run(JOBS);
   const { profile } = await session.post('HeapProfiler.stopSampling');
 
   const samplesOf = (node: HeapProfiler.SamplingHeapProfileNode, callers: readonly Frame[]): Sample[] => {
     const { functionName, url, lineNumber } = node.callFrame;
     const stack = [{ name: functionName, file: url, line: lineNumber + 1 }, ...callers];
     const below = node.children.flatMap((child) => samplesOf(child, stack));
-    return node.selfSize > 0 ? [{ stack, amount: node.selfSize / jobs }, ...below] : below;
+    return node.selfSize > 0 ? [{ stack, amount: node.selfSize / JOBS }, ...below] : below;
   };
   return samplesOf(profile.head, []);
 }
 
 /** Its hooks stay, so no other measurement may follow. */
-async function countCalls(): Promise<Omit<Counts, 'allocations'>> {
+async function countCalls(): Promise<Counts['counts']> {
   const { scheduler, net } = load.world;
   const counts: Counts['counts'] = {
     'socket writes': {},
@@ -58,7 +58,7 @@ async function countCalls(): Promise<Omit<Counts, 'allocations'>> {
   };
   const count = (what: Counted, owner: { readonly name: string } | null, amount = 1): void => {
     const party = load.parties.get(owner?.name ?? '');
-    if (party !== undefined) counts[what][party] = (counts[what][party] ?? 0) + amount;
+    if (party !== undefined) counts[what][party] = (counts[what][party] ?? 0) + amount / JOBS;
   };
 
   // Real sockets are corked, so all that one event writes to a connection is one system call. The peer needs one read.
@@ -88,11 +88,8 @@ async function countCalls(): Promise<Omit<Counts, 'allocations'>> {
     written.clear();
   };
 
-  const { rounds } = load;
-  const jobs = await load.run(JOBS);
-  for (const byParty of Object.values(counts))
-    for (const [party, total] of Object.entries(byParty)) byParty[party as Party] = total / jobs;
-  return { jobsPerRound: jobs / (load.rounds - rounds), counts };
+  await load.run(JOBS);
+  return counts;
 }
 
 /** Tells the Callgrind that runs this process to count or not. It looks for commands only while the process works. */
@@ -102,15 +99,16 @@ async function switchCallgrind(state: 'on' | 'off'): Promise<void> {
   clearInterval(working);
 }
 
-async function measure(): Promise<Counts | { jobs: number }> {
-  await load.start();
-  await load.run(Number(warmUpJobs));
-  if (mode === 'counts') return { allocations: await sampleAllocations(), ...(await countCalls()) };
-
+await load.start();
+await load.run(Number(warmUpJobs));
+if (mode === 'instructions') {
   await switchCallgrind('on');
-  const jobs = await load.run(JOBS);
+  await load.run(JOBS);
   await switchCallgrind('off');
-  return { jobs };
+} else {
+  // Callgrind counts these first jobs too, in the same rounds.
+  const { rounds } = load;
+  const allocations = await sampleAllocations();
+  const jobsPerRound = JOBS / (load.rounds - rounds);
+  console.log(JSON.stringify({ jobsPerRound, allocations, counts: await countCalls() } satisfies Counts));
 }
-
-console.log(JSON.stringify(await measure()));

@@ -1,6 +1,6 @@
 /** Decides who pays for the instructions or bytes of a call stack. */
 import { basename } from 'node:path';
-import { PARTIES, type Party } from './bundles.ts';
+import { PARTIES, type Party, type SourceOf } from './bundles.ts';
 
 export interface Frame {
   readonly name: string;
@@ -27,7 +27,7 @@ export interface Bill {
 
 const COMPILER = /compiler::|maglev::|baseline::|Compiler::|Deoptimizer|Runtime_(Compile|Optimize)/;
 const COLLECTOR = /Scaveng|Heap::\w*(Collect|Garbage)|Mark(Compact|ing)|Sweeper/;
-const SIMULATOR = /(simulator\.mjs|bench\/instructions\/\w+\.ts)$/;
+const SIMULATOR = /\/(simulator|probe)\.mjs$/;
 
 /** The innermost frame of a bundle decides: a party does not pay for the simulated socket that it calls. */
 function payerOf(stack: readonly Frame[]): Payer {
@@ -41,17 +41,17 @@ function payerOf(stack: readonly Frame[]): Payer {
   return 'unowned';
 }
 
-/** @param sources the source file of each line of the product's bundle */
-export function billOf(samples: Iterable<Sample>, sources: readonly string[]): Bill {
+export function billOf(samples: Iterable<Sample>, sourceOf: SourceOf): Bill {
   const bill: Bill = { byPayer: {}, byFunction: new Map() };
   for (const { stack, amount } of samples) {
     const payer = payerOf(stack);
     bill.byPayer[payer] = (bill.byPayer[payer] ?? 0) + amount;
-    if (!PARTIES.includes(payer as Party)) continue;
+    const party = PARTIES.find((each) => each === payer);
+    if (party === undefined) continue;
 
     const { name, file, line } = stack.find((frame) => frame.file !== '') as Frame;
-    const source = basename(file) === `${payer}.cjs` ? sources[line - 1] : file.replace(/.*node_modules\//, '');
-    const label = `${payer.padEnd(9)}  ${name || '(anonymous)'}  ${source}`;
+    const source = basename(file) === `${party}.cjs` ? sourceOf(party, line) : file.replace(/.*node_modules\//, '');
+    const label = `${party.padEnd(9)}  ${name || '(anonymous)'}  ${source}`;
     bill.byFunction.set(label, (bill.byFunction.get(label) ?? 0) + amount);
   }
   return bill;
