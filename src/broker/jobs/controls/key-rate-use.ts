@@ -3,8 +3,13 @@ import type { BrokerContext } from '../../context.ts';
 import { LimitShare } from './state/limit-share.ts';
 
 /**
- * How long past deliveries may still count towards the rates of their keys. In another queue, a key would get a second
- * allowance.
+ * The time until past deliveries of a group no longer count towards the rate limit of any ordering key; 0 if the keys
+ * have no common rate limit.
+ *
+ * The rate of a key is counted in the key's queue. A key that moves to another queue or broker group begins there with
+ * a full allowance, and could exceed its rate. So seals and loans make the new queue wait for this time.
+ *
+ * The answer is an upper bound: it assumes that some key used its whole allowance at the group's last delivery.
  */
 export function keyRatesUsedForMs({ replica, state }: BrokerContext, group: string, topic: TopicState): number {
   const perKey = state.controls.keyLimit(group, topic);

@@ -16,7 +16,10 @@ const HEADER = { producerId: 0, producerEpoch: 0, firstSequence: 0, idHigh: Buff
 
 export interface KeptResult {
   readonly key: string;
-  /** Of its note. It tells the newest result of a job that has run again: copies change the order in the log. */
+  /**
+   * The log position of the result's note. If a job has run again, the highest one is its newest result. The position
+   * of the batch cannot tell that, because copies change the order in the log.
+   */
   readonly position: number;
   readonly json: string;
 }

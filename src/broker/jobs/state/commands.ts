@@ -5,15 +5,19 @@ import { command, field, number, text } from '../../state/command.ts';
 export type Beginning = readonly [topicId: number, queueId: number, offset: number];
 
 export const WORKER_COMMANDS = {
-  /** Makes a group one of workers, and gives it an offset in each queue of the topic in which it has none. */
+  /**
+   * Records that a consumer group consists of workers, and gives it an offset in each queue of the topic in which it
+   * has none.
+   */
   workersRegister: command(172, LevelOf.workerGroups, { group: text, topicId: number, begin: field<QueueBegin>() }),
-  /** Makes an existing group one of workers: it has popped, but has not got a message yet. */
+  /** Records that an existing group consists of workers. The group has popped, but has not got a message yet. */
   workersSeen: command(173, LevelOf.workerGroups, { group: text }),
 };
 
 export const BEGINNING_COMMANDS = {
   /**
-   * Follows the commit of a group's start offsets. It counts for the queues in which the group has exactly that offset.
+   * Records where a group has begun (`beginnings.ts`), directly after the entry with its start offsets. Apply ignores
+   * each queue in which the group has another offset, such as one whose start was refused.
    */
   groupBegan: command(174, LevelOf.groupBeginnings, { group: text, beginnings: field<readonly Beginning[]>() }),
 };
@@ -37,6 +41,10 @@ export const REMOVAL_COMMANDS = {
 export type JobCopy = readonly [topicId: number, queueId: number, offset: number];
 
 export const COPY_COMMANDS = {
-  /** Removes the originals of dead letters, and letters that were retried. It passes over any other place. */
+  /**
+   * Part of the removal of a job that was a dead letter, and so is stored more than once
+   * (`../removal/earlier-copies.ts`). It removes the messages that became dead letters, and the dead letters that were
+   * retried. Apply ignores any other place in `copies`.
+   */
   jobCopiesRemove: command(167, LevelOf.skippedJobs, { group: text, copies: field<readonly JobCopy[]>() }),
 };

@@ -8,7 +8,10 @@ import type { PopQueueAddress } from '../pop/state/pop-queue.ts';
 interface Row extends PopQueueAddress {
   readonly offsets: OffsetRuns;
 }
-/** The offsets are the bytes of OffsetRuns.copy(). Below feature level 11, they are a list. */
+/**
+ * The offsets are the bytes of OffsetRuns.copy(): the end and then the start of each run. Below feature level 11, they
+ * are a list of single offsets.
+ */
 type PackedRow = readonly [group: string, topicId: number, queueId: number, offsets: number[] | Uint8Array];
 
 /** Gives an offset for each queue of a group. */
@@ -16,11 +19,20 @@ export type OffsetOf = (place: PopQueueAddress) => number;
 /** The table has dropped the offsets of a place below `end`. */
 export type Forgotten = readonly [place: PopQueueAddress, end: number];
 
-/** A set of offsets for each pair of group and queue. Its owner bounds its size. */
+/**
+ * A set of offsets for each pair of consumer group and queue, stored as *runs*: ranges of consecutive offsets. The
+ * state has such tables for the jobs that have ended without being finished (`removed-jobs.ts`, `skipped-jobs.ts`).
+ *
+ * The table has no limit of its own. Its owner bounds it with deleteBelow() and shrinkTo(). A row goes with its last
+ * offset, its group or its topic.
+ */
 export class RunTable implements LargeStateTable {
   readonly name: string;
   readonly level: number;
-  /** The order is part of the state: snapshots have it, and it decides which of two equal rows shrinks. */
+  /**
+   * The order is part of the state, and must be the same in all replicas: snapshots have it, and of two rows with
+   * equally many runs, shrinkTo() shrinks the earlier one first.
+   */
   readonly #rows = new Set<Row>();
   /** By queueKey(), then by group. */
   readonly #byQueue = new Map<number, Map<string, Row>>();

@@ -22,13 +22,14 @@ import { isClosedIn, resumeText } from './remains.ts';
 
 const CHECK = { everyMs: 1_000, topics: 64 } as const;
 /**
- * A former home is asked for at least this long. It may have announced the retry of a dead letter, and would seem to
- * have no keys until it has stored that retry.
+ * A former home is asked for at least this long. A broker group also becomes a former home by asking for a key that it
+ * needs for the retry of a dead letter (`Question.isRetry`). Until it has stored that retry, it may answer that it has
+ * no keys, and would be dropped too early.
  */
 const MIN_STAY_MS = 5_000;
 /**
- * A former home that is missing from the topic's placement is not asked, and is forgotten after this time. If a move is
- * about to add it, that happens well before.
+ * A former home that is missing from the topic's placement is not asked, and is forgotten after this time. It is not
+ * forgotten at once, because a move that is under way may still add that broker group to the placement.
  */
 const MAX_OPEN_MS = 3_600_000;
 /** A parcel that is still unconfirmed at this age is reported in the log, and again at this interval. */
@@ -63,7 +64,8 @@ export class FormerHomes implements Lifecycle, Deadline {
 
   /**
    * The other broker groups that may have a key of a send.
-   * @param isRetry of a dead letter. It is stored beside its letter, so its key may have moved to any open group
+   * @param isRetry the send retries a dead letter. A retry is stored in the broker group that has the dead letter, even
+   * if its key now belongs to another one. So after a change of the topic, every open broker group is asked
    */
   peersOf(topic: TopicState, isRetry = false): string[] {
     const { brokerName, moves } = this.#parts.context.state;

@@ -23,7 +23,10 @@ export interface Question {
   readonly subject: (typeof SUBJECTS)[number];
   /** At most 32. */
   readonly ids: readonly string[];
-  /** The asking group is about to take the key for the retry of a dead letter, although it may belong elsewhere. */
+  /**
+   * The asking broker group is about to take the key for the retry of a dead letter, although the key may belong
+   * elsewhere. The answering group first records the asking one as a former home, so that later sends find the key.
+   */
   readonly isRetry?: boolean;
 }
 

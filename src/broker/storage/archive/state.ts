@@ -13,32 +13,42 @@ interface Tables extends StateContext {
   readonly groups: Groups;
   readonly shift: OffsetShift;
   readonly foreignTopics: ForeignTopics;
-  /** From this entry on, tokens exceed all that another log may have given out. */
+  /** From this entry on, fencing tokens exceed all that another log may have given out. */
   raiseTokens(entry: AppliedEntry): void;
 }
 
-/** What the replicas of a group must agree on about its archive, a restore from one, and a handover to a standby. */
+/**
+ * What the replicas of a broker group must agree on about its archive, a restore from one, and a handover to a standby.
+ * `commands.ts` says who writes each command.
+ *
+ * A *history* is one continuous log in the archive. A restore or a promotion continues the log from an entry after
+ * which the archive may have other entries, so the group then uploads its log as a new history. A *handover* is a
+ * change of the site that serves. Handovers are numbered (docs/internals/decisions/0039-the-standby.md).
+ */
 export class ArchiveState implements StateTable, CommandHandler<typeof ARCHIVE_COMMANDS> {
   readonly name = 'archive';
   readonly level = LevelOf.archive;
   readonly #tables: Tables;
-  /** Names this history of the log in the archive; 0: it has no name yet. */
+  /** The id of the history under which the log is archived; 0: the log has none yet. */
   historyId = 0;
   /**
    * The group was restored and waits for `cluster resume`: clients cannot send or consume, and nothing becomes due or
    * expires.
    */
   isSuspended = false;
-  /** Log times of the last restore; 0: there was none. */
+  /** The log time that the last restore has reached, and that of the last `cluster resume`; 0: there was none. */
   restoredToMs = 0;
   resumedAtMs = 0;
-  /** The handover between two sites in which this history of the log began; 0: there was none. */
+  /**
+   * Rises when a site takes the group over, by a handover or by an operator's decision; 0: that has never happened. If
+   * both sites have a leader, the one with the lower generation must stop.
+   */
   generation = 0;
-  /** The handover for which the group has stopped; 0: it has not. */
+  /** The number of the handover for which the group has stopped serving; 0: it has not stopped. */
   supersededBy = 0;
   /**
-   * The group was restored for a drill, which may leave out other broker groups. It ends when the group gets an
-   * archive.
+   * The group was restored without an archive of its own, which counts as a *drill*: a test of the backup. A drill may
+   * leave out other broker groups, so they are not reported as missing. The drill ends when the group gets an archive.
    */
   isDrill = false;
 
@@ -82,12 +92,13 @@ export class ArchiveState implements StateTable, CommandHandler<typeof ARCHIVE_C
     return { error: 0, results: [] };
   }
 
-  /** Other replicas continue the log from this entry. */
+  /** After a restore or a promotion, new replicas continue the log from this entry, and its former end may be lost. */
   #continueAt({ index, logTimeMs }: AppliedEntry, isSuspended: boolean): void {
     this.supersededBy = 0;
     this.isSuspended ||= isSuspended;
     if (isSuspended) this.restoredToMs = logTimeMs;
-    // A member that still runs is ahead of the log. When it joins again, it continues at the restored offsets.
+    // A consumer that still runs may have read beyond the end of this log. Ending its membership makes it join again,
+    // and continue at the restored offsets.
     for (const group of this.#tables.groups.endMemberships(index)) this.#tables.listener?.onGroupChanged(group);
   }
 

@@ -22,19 +22,26 @@ export const DISK_THRESHOLDS = {
   /** From here on, results of jobs are not packed: they must not take the space that is left for sends. */
   packing: 87,
   /**
-   * From here on, sends are refused unless retention is freeing space, and has enough left for that. Followers must
-   * compress for space before this: see NEAR_RESERVE_SHARE in `log/segments/segment-space.ts`.
+   * From here on, sends are refused if retention lacks the space for its copies, and a refusal that has begun goes on
+   * (`mustRefuseSends()`). Followers must begin to compress their segments before this, or they would stay full beside
+   * a leader that has room: see NEAR_RESERVE_SHARE in `log/segments/segment-space.ts`.
    */
   refusing: 90,
 } as const;
 
-/** The stages within the reserve, in their order: the share of it that each must leave free. */
+/**
+ * As the reserve fills, commands are refused by their kind of work (`CommandTraits.work` in `../../state/command.ts`).
+ * Each figure is the share of the reserve that such work must leave free.
+ */
 export const RESERVE_LEFT = {
-  /** Commands of `new` work, and of `due` work unless a trim waits for it (`../../state/command.ts`). */
+  /**
+   * Commands that begin work which writes more entries (`new`), and deliveries of delayed messages (`due`) unless a
+   * trim waits for them.
+   */
   newWork: 1 / 2,
   /**
-   * Commands of `running` work, and the copies of a step. The rest is for operators' commands, trims and their
-   * snapshots.
+   * Commands that consumers write as long as they run (`running`), and the copies of a step of retention. The rest is
+   * for operators' commands, trims and their snapshots.
    */
   runningWork: 1 / 8,
 } as const;

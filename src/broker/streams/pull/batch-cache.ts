@@ -52,6 +52,7 @@ export class BatchCache {
     this.#sizeBytes += entry.length;
   }
 
+  /** The reader also calls this when a read has reached the last message of the batch. */
   drop(position: number): void {
     this.#sizeBytes -= this.#batches.get(position)?.entry.length ?? 0;
     this.#batches.delete(position);

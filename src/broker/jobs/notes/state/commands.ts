@@ -35,6 +35,6 @@ export const NOTE_COMMANDS = {
     topicId: number,
     tombstones: field<readonly Tombstone[]>(),
   }),
-  /** Marks a job queue as one whose workers must know notes. */
+  /** Marks a job queue as one that may have jobs with `keepResult` or `after` (`notes.ts`). */
   queueMark: command(251, LevelOf.jobNotes, { group: text, topicId: number }),
 };

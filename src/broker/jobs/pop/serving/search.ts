@@ -13,7 +13,18 @@ import type { Take } from './plans.ts';
 import { mayBeSuspect } from './redelivery.ts';
 import { type Reservations, WHOLE_QUEUE } from './reservations.ts';
 
-/** The queue that serves a pop, and the step to take there (attempts.ts). */
+/**
+ * The queue that serves a pop, and the step that attempts.ts takes there:
+ * - `take`: deliver new messages, from the offset `from` on.
+ * - `takeAhead`: deliver new messages whose sends are not committed yet.
+ * - `pick`: deliver messages that wait before the cursor, such as those whose keys have become free.
+ * - `prepare`: read keys, or drop waiting messages that retention has deleted, so that a pick may become possible.
+ * - `chooseFairly`: in a fair group, choose among the *bids*, which are the best job of each queue.
+ * - `redeliver`: deliver the messages of one checkpoint again, or make dead letters of them.
+ * - `retry`: deliver a job again, together with other retries that are due.
+ * - `wake`: deliver sleeping jobs that the leader is waking.
+ * - `forget`: drop the pop state of a queue that the members of a stream have consumed since.
+ */
 export type PopSource = { readonly group: string; readonly queue: QueueState; readonly from: number } & (
   | { readonly step: 'take' | 'forget' | KeyedStep; readonly checkpoint: null }
   | { readonly step: 'takeAhead'; readonly checkpoint: null; readonly takes: readonly Take[] }
@@ -36,8 +47,9 @@ interface Rotation {
    */
   credit: number;
   /**
-   * Only those that were due at this log time use the credit. Otherwise a trickle of retries would fill each pop with
-   * the few that have just become due. Infinity: none was delivered since the last take.
+   * The log time of the first repeated delivery since the last take; Infinity: there was none. Only messages that were
+   * due by then may use the credit. Otherwise a trickle of retries would fill each pop with the few that have just
+   * become due.
    */
   dueByMs: number;
 }
@@ -67,8 +79,9 @@ export const REST_MS = 1_000;
 const CROWDED = 0.75;
 
 /**
- * Chooses the queues that serve a pop: find() the first, and further() those that fill its answer. Queues rotate, and
- * reserved messages are left out.
+ * Chooses the queues that serve a pop, at the leader: find() the first, and further() those that fill its answer. It
+ * reads no message and proposes nothing. Queues are served in rotation. Messages are left out while they are
+ * *reserved*: another pop is about to deliver them, and its entry is not applied yet (reservations.ts).
  */
 export class PopSearch {
   readonly #state: BrokerStateMachine;
@@ -88,14 +101,15 @@ export class PopSearch {
   }
 
   /**
-   * Messages that are visible again and new ones alternate, so that neither kind starves the other. With priorities,
-   * they do so only within the highest priority that has any. In a fair group, the tickets of the keys decide instead.
-   * Urgent jobs go before all of them.
-   * @param withoutSuspects the consumer has a suspect already (redelivery.ts)
-   * @param queueEnds as in Search
-   * @returns without a source, the log time at which messages become visible again in the requested queues, except
-   * those that are being delivered again already, or at which a rest is over; Infinity: none are invisible, and no
-   * queue rests
+   * Finds the first source for a pop. Messages that are visible again and new ones alternate, so that neither kind
+   * starves the other. With priorities, they do so only within the highest priority that has any. In a fair group, the
+   * tickets of the keys decide instead. Urgent jobs, which a user has moved ahead with `runNow()`, go before all of
+   * them.
+   * @param withoutSuspects leave out messages with which two consumers have died, because this consumer has one already
+   * (redelivery.ts)
+   * @param queueEnds for an overdue pop, where the queues ended when its wait was over
+   * @returns the source or, if there is none, the log time at which to search again: when messages that are not
+   * reserved become visible in the requested queues, or a queue's rest is over; Infinity if neither is ahead
    */
   find(
     topic: TopicState,
@@ -127,8 +141,8 @@ export class PopSearch {
   }
 
   /**
-   * The log time from which the group has a due job in any queue, even one that the common limit of keys holds back;
-   * 0: now.
+   * The log time from which the group has a due job in any queue; 0: now. A job also counts if it only waits for the
+   * limit that all keys have by default.
    */
   dueAtMs(topic: TopicState, request: ServedRequest, logTimeMs: number): number {
     const search = this.#begin(topic, { ...request, queueId: -1 }, logTimeMs, false);
@@ -143,8 +157,9 @@ export class PopSearch {
   }
 
   /**
-   * The sources whose messages may join those of the first; of its kind, where a queue has both. The caller reserves the
-   * messages of each before it asks for the next, and stops at one that it cannot use. The next pop begins there.
+   * The sources whose messages may join those of `origin` in one answer. If a queue has both new messages and retries,
+   * it offers the kind that `origin` has. The caller reserves the messages of each source before it asks for the next,
+   * and stops at a source that it cannot use. The next pop begins at that source.
    */
   *further(origin: PopSource, request: ServedRequest, logTimeMs: number): Iterable<PopSource> {
     const { group, queue: first } = origin;
@@ -316,8 +331,9 @@ export class PopSearch {
   }
 
   /**
-   * Whether another pop holds up messages of the queue that it may not take. Its end wakes the parked pops. If they
-   * went on to a lower priority, a backlog that is read from files would get only the share of one consumer.
+   * Whether another pop has reserved more of the queue than it may deliver: the whole queue, or a checkpoint of which
+   * it takes a part. The end of that reservation wakes the parked pops, so they wait for it. If they went on to a lower
+   * priority, a backlog that is read from files would get only the share of one consumer.
    */
   #isAboutToFree({ request: { group }, queueEnds }: Search, queue: QueueState): boolean {
     if (queueEnds !== null && !this.#reservations.concernOlder(group, queue.topic, queue.queueId, queueEnds)) {
@@ -527,8 +543,9 @@ export class PopSearch {
   }
 
   /**
-   * The same for a pop that looks at keys, and for a queue in which messages wait.
-   * @param isBusy the queue is reserved
+   * Takes the place of #unpopped() for a pop that looks at keys, and for a queue in which messages wait before the
+   * cursor.
+   * @param isBusy another pop has reserved new messages of the queue, or all of it
    */
   #waiting(queue: QueueState, popped: PopQueue | undefined, search: Search, isBusy: boolean): PopSource | null {
     const { request, queueEnds } = search;

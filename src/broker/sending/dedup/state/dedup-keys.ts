@@ -56,8 +56,8 @@ const holderOf = (table: KeyTable, row: number): string => idText(table.messageI
  * others again.
  *
  * Only apply takes keys, so a new leader has nothing to rebuild. Only a release (../unique-sends.ts) and the removal of
- * a job (job-keys.ts) free a key early: a full table refuses new ones. An expired row counts as absent at once, and
- * later entries remove it.
+ * a job (job-keys.ts) free a key early. A full table never evicts a key, which would let a duplicate in: it refuses new
+ * keys instead. An expired row counts as absent at once, and later entries remove it.
  */
 export class DedupKeys implements LargeStateTable, BatchGuard, CommandHandler<typeof DEDUP_COMMANDS> {
   readonly name = 'dedupKeys';
@@ -167,7 +167,7 @@ export class DedupKeys implements LargeStateTable, BatchGuard, CommandHandler<ty
     return [topicId, [...digest], holderOf(table, row)];
   }
 
-  /** Up to `max` of a topic's taken keys. */
+  /** Up to `max` of a topic's taken keys, for a move to another broker group, which stores them with `dedupAdopt`. */
   some(topicId: number, max: number, nowMs: number): MovedKey[] {
     const table = this.#topics.get(topicId)?.table;
     if (table === undefined) return [];
@@ -215,7 +215,10 @@ export class DedupKeys implements LargeStateTable, BatchGuard, CommandHandler<ty
     };
   }
 
-  /** No window of the topic ends later. Only for a leader's decisions. */
+  /**
+   * A log time by which all windows of the topic have ended. It may stem from a removed row, and so differ between
+   * replicas. A leader may use it for its decisions, but apply must not.
+   */
   lastUntilMs(topicId: number): number {
     return this.#topics.get(topicId)?.table.lastUntilMs ?? 0;
   }

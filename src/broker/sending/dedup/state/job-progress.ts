@@ -14,14 +14,16 @@ export interface ProgressSources extends EndTables {
 }
 
 /**
- * Compares the place of a job with the cursor and the checkpoints of its group. It reads replicated state only, so
- * apply may call it.
+ * Tells how far the job that has taken a job key has come, and so whether the key is still taken. A job also counts as
+ * ended once its key has reached its time limit, `untilMs`. The function reads replicated state only, so apply may call
+ * it.
  */
 export function progressOf(tables: ProgressSources, group: string, job: JobKeyRow, logTimeMs: number): Progress {
   const { topicId, queueId, place: offset } = job;
   const queue = tables.topics.queue(topicId, queueId);
   if (queue === undefined || job.untilMs <= logTimeMs) return 'ended';
   const unlessExpired = job.expiresAtMs <= logTimeMs ? 'ended' : 'pending';
+  // Only a delayed job has a message index. It has no offset yet, so no worker can have it.
   if (job.messageIndex !== null) return unlessExpired;
 
   const ends = new QueueEnds(tables, group, queue);

@@ -13,25 +13,34 @@ export interface MovedPart {
   readonly first: number;
 }
 
-/** A waiting unit that retention moves to the log's head. */
+/**
+ * The timer of a delayed batch that retention relocates to the log's head. Its messages then wait there as references,
+ * so that the old segment can be deleted.
+ */
 export interface MovedUnit {
+  /** Position of the batch or reference that has waited so far. */
   readonly position: number;
+  /** Position of the batch with the messages. */
   readonly batch: number;
   readonly dueMs: number;
-  /** Ascending. The messages that they leave out are cancelled. */
+  /** In the order of their messages. A message of the unit that is in no part was cancelled. */
   readonly parts: MovedPart[];
 }
 
 /**
- * `slices` has two numbers for each reference: the number of its unit, and `first`. Without it, each unit has one
- * reference.
+ * `units` has UNIT_FIELDS numbers for each unit. Cancelled messages can split a unit into several references, so
+ * `slices` has two numbers for each reference of the entry: the index of its unit in the command, and
+ * `MovedPart.first`. Without `slices`, each unit has one reference.
  */
 interface MoveCommand {
   readonly units: readonly number[];
   readonly slices?: readonly number[];
 }
 
-/** @returns null if the references do not match the units */
+/**
+ * Pairs the units of a relocating command with the references of its entry, for apply (`timers.ts`).
+ * @returns null if the references do not match the units
+ */
 export function movedUnitsOf({ units, slices }: MoveCommand, placed: PlacedReferences): MovedUnit[] | null {
   const { references } = placed;
   const isMatch =

@@ -19,8 +19,11 @@ interface Living {
 }
 
 /**
- * Moves stopped groups past their expired messages, at the leader, so that messages which no consumer would get do not
- * pin the log.
+ * Moves stopped consumer groups past their expired messages, so that messages which no consumer would get do not pin
+ * the log. A group is *stopped* in a queue if it has no members or is paused, and none of its popped messages there is
+ * invisible (`state/stopped-backlogs.ts`). Running consumers skip expired messages themselves.
+ *
+ * The leader's retention calls skipBefore() before it measures what copying the backlogs would cost.
  */
 export class BacklogExpiry {
   readonly #context: BrokerContext;
@@ -40,7 +43,8 @@ export class BacklogExpiry {
   }
 
   /**
-   * Skips the expired messages with which backlogs begin, as far as they lie before a place of the log.
+   * Skips the expired messages with which backlogs begin, as far as they lie before a position of the log.
+   * @param kept for each queue with a kept backlog, the first offset that must stay
    * @returns whether any backlog has become shorter
    */
   async skipBefore(position: number, kept: KeptOffsets): Promise<boolean> {
@@ -65,6 +69,8 @@ export class BacklogExpiry {
     const { replica, state } = this.#context;
     const stopped = state.stoppedBacklogs.in(queue, replica.logTimeMs());
     if (!stopped.some((backlog) => backlog.from === from)) return false;
+    // The command ends all popped messages of a group, so it can move a group only if all up to its cursor have
+    // expired.
     const to = await this.#expiredUpTo(queue, from, Math.max(end, ...stopped.map(({ popped }) => popped?.cursor ?? 0)));
     const skips = stopped.filter((backlog) => backlog.from < to && (backlog.popped?.cursor ?? 0) <= to);
     return (await Promise.all(skips.map(({ group }) => this.#commit(group, queue, from, to)))).includes(true);
