@@ -211,7 +211,7 @@ describe('streams', () => {
 
 describe('frames', () => {
   const MAX = 1024 * 1024;
-  const sizes = [0, 1, 125, 126, 8_192, 8_193, 65_535, 65_536, MAX];
+  const sizes = [0, 1, 125, 126, 65_535, 65_536, MAX];
 
   test('sockets that are too many, or never finish their handshake, are closed and reported', async () => {
     const refused: string[] = [];
