@@ -148,8 +148,8 @@ export function encodeRequest<O extends RequestOp>(
  * @throws LedgerError BAD_REQUEST naming the field
  */
 export function checkRequest<O extends RequestOp>(op: O, body: Requests[O]): void {
-  const { request, isPrechecked } = operationOf(op) as Operation<O, Requests[O], unknown>;
-  if (!isPrechecked) request.decode(request.encode(body));
+  const codec = requestCodec(op);
+  codec.decode(codec.encode(body));
 }
 
 /** @returns null unless a broker would close the connection because of the size of this request's header */

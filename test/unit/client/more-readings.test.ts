@@ -104,6 +104,11 @@ describe('administration and pulls', () => {
     );
     checkRequest(Op.queueRange, { topic: 't', queueId: 0, timeMs: 1 });
   });
+
+  // MessagePack has no type for a missing value, so a broker would close the connection with all its requests.
+  test.each(['pop', 'popAckRanges'] as const)('%s is refused without its fields', (name) => {
+    expect(() => checkRequest(Op[name], { group: undefined } as never)).toThrow('BAD_REQUEST: field body.group');
+  });
 });
 
 function received(body: Uint8Array): ReceivedMessage {
