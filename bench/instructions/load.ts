@@ -13,6 +13,11 @@ import type { Party } from './bundles.ts';
 /** The bundle of a party has only the exports that the party uses here. */
 type Product = typeof client & typeof server & typeof config & typeof turns;
 
+interface Mail {
+  readonly order: number;
+  readonly text: string;
+}
+
 const CLIENTS = 32;
 const PORT = 7460;
 const REPLICAS = [1, 2, 3].map((replicaId) => ({ replicaId, host: `replica${replicaId}`, port: PORT }));
@@ -58,7 +63,7 @@ export class Load {
     await this.#until(() => this.#servers[0]?.broker?.ready === true && this.#servers.every(isCaughtUp));
 
     const queueOf = ({ LedgerClient }: Product, io: Io) =>
-      new LedgerClient({ endpoints: `ws://replica1:${PORT}`, logger: false, io }).jobs<{ order: number }>('mails');
+      new LedgerClient({ endpoints: `ws://replica1:${PORT}`, logger: false, io }).jobs<Mail>('mails');
     let isWorking = false;
     this.#startProcess('worker', 'worker', this.#productOf('worker'), async (product, io) => {
       const queue = queueOf(product, io);

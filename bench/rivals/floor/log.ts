@@ -1,6 +1,9 @@
 import { constants, openSync, write, writeFileSync } from 'node:fs';
 import { numberOf } from './frame.ts';
 
+/** TypeScript declares it only in the DOM library. */
+declare const WebAssembly: { readonly Memory: new (pages: { initial: number }) => { readonly buffer: ArrayBuffer } };
+
 const BLOCK_BYTES = 4_096;
 const PAGE_BYTES = 65_536;
 const RING_BYTES = 16 << 20;
