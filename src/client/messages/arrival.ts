@@ -31,8 +31,8 @@ export class Arrival {
 }
 
 /**
- * Copies a small answer into memory of its own. It is a view of everything that its socket had read, up to 64 KiB, and
- * would keep all of that alive.
+ * Copies a small answer into memory of its own. It is a view of everything that its socket had read, or of Node's pool
+ * of buffers, and would keep up to 64 KiB alive.
  */
 export function compact(raw: Uint8Array): Uint8Array {
   return raw.length < raw.buffer.byteLength * SPARSE ? new Uint8Array(raw) : raw;

@@ -54,6 +54,21 @@ test('a message that cannot be decoded keeps nobody from those that were popped 
   expect(acked).toEqual([{ queueId: 0, checkpoint: 7, offset: 2, count: 1, isSkipped: true }]);
 });
 
+test('a message of a small answer does not keep the pool of Node alive, into which it was read', async () => {
+  const batch = makeBatch({ count: 1, bodyBytes: 500 });
+  const raw = new Uint8Array(Buffer.poolSize).subarray(0, batch.length);
+  raw.set(batch);
+  const batches = [{ baseOffset: 0, logTimeMs: 1, position: 0, sizeBytes: raw.length, reference: null }];
+  const body = { queueId: 0, checkpoint: 7, baseOffset: 0, count: 1, acked: [], attempts: 0, batches };
+  const core = { askLeader: async () => ({ body, raw }), io: { clock: new ManualClock() } } as unknown as ClientCore;
+  const bounds = { maxBytes: 1_000, invisibleMs: 1_000, waitMs: 0, maxAttempts: 16 };
+  const request = { group: 'g', topic: 't', queueId: -1, from: 'first', ordered: false, tagHashes: [] } as const;
+  const source = new PopSource(core, 'a', { ...request, ...bounds }, null, () => expect.unreachable());
+
+  const popped = await source.pop(1);
+  expect(popped?.map(({ message }) => message.bodyView.buffer.byteLength)).toEqual([batch.length]);
+});
+
 // After a timeout the next pop must ask for less. Otherwise pops hide messages that never arrive, until all are dead
 // letters.
 test('a pop whose answer a slow line did not bring in time is followed by smaller ones', async () => {
