@@ -106,7 +106,7 @@ export interface BatchKind {
 /** Messages of one queue that are sent and stored together. */
 export class OutBatch {
   readonly messages: PendingMessage[] = [];
-  /** null in a part of another batch, whose memory still has the bodies. */
+  /** null in a part of another batch, whose memory still has the bodies. No new message may join such a part. */
   readonly bodies: BatchBodies | null;
   /** Created by one sendBatch(), and stored completely or not at all. No other message may join it. */
   readonly whole: boolean;

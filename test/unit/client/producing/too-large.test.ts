@@ -1,5 +1,6 @@
 import * as fc from 'fast-check';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { Link } from '../../../../src/client/connections/link.ts';
 import type { ProducerOptions } from '../../../../src/client/options.ts';
 import type { Producer } from '../../../../src/client/producing/producer.ts';
 import type { LedgerError } from '../../../../src/protocol/errors.ts';
@@ -83,6 +84,28 @@ describe('a message that is too large for the broker', () => {
     await group.clock.run(1_000);
     expect(group.bodies()).toEqual(['warm', ...bodies, ...bodies]);
     expect(producer.bufferedBytes).toBe(0);
+  });
+
+  test('a one-way send behind the parts of a split batch keeps the bytes of its call', async () => {
+    const { group, producer } = await connected({ maxBatchBytes: 4 * 1024 * 1024 });
+    group.maxBatchBytes = 400 * 1024;
+    group.script = () => null;
+    group.net.reset('ws://a:1');
+    await group.clock.run(1_000);
+
+    // The socket is full as soon as the batch is split, so its parts wait.
+    const socketBytes = vi.spyOn(Link.prototype, 'bufferedBytes', 'get');
+    onTestFinished(() => socketBytes.mockRestore());
+    socketBytes.mockReturnValueOnce(0).mockReturnValue(Number.POSITIVE_INFINITY);
+    for (let n = 0; n < 250; n++) producer.sendOneWay({ topic: 't', body: '.'.repeat(4_096) });
+    await group.clock.run(1);
+
+    const body = Buffer.from('sent');
+    producer.sendOneWay({ topic: 't', body });
+    body.write('next');
+    socketBytes.mockRestore();
+    await group.clock.run(1_000);
+    expect(group.bodies().at(-1)).toBe('sent');
   });
 
   test('whatever is lost meanwhile, nothing is stored twice or out of order, and only what is too large is refused', async () => {
