@@ -10,16 +10,21 @@ import type { BufferPool } from './buffer-pool.ts';
 const NO_MEMORY = Buffer.alloc(0);
 /** A batch may be this much larger than expected before its bodies must move. */
 const MARGIN = 1.25;
+/**
+ * The most room that a batch asks for, as a multiple of its messages so far. After a burst, each of a thousand queues
+ * expects a large batch, but may get only one small message.
+ */
+const MAX_GROWTH = 16;
 
 /**
  * The memory of a batch that is being filled. Each body is copied into it at the call, so the caller may refill its
- * buffer at once. That is the body's only copy: a batch ends with its bodies, so the rest is later written before them.
+ * buffer at once. A batch ends with its bodies, so they need no second copy: the rest is later written before them.
  *
  *     | free | frame header | batch header | index units | properties | body 1 | body 2 | free |
  *                                                                     ^ #bodiesAt
  *
- * When the room on either side runs out, the bodies move to memory of twice the size. That is rare, because the first
- * size follows the previous batch of the queue.
+ * When the room on either side runs out, the bodies move to memory of at least twice the size. That copies few bytes,
+ * because the memory grows in large steps towards the size of the queue's previous batch.
  */
 export class BatchBodies {
   readonly #pool: BufferPool;
@@ -87,7 +92,8 @@ export class BatchBodies {
 
     const isFirst = this.#memory === NO_MEMORY;
     const neededBytes = fieldsBytes + bodiesBytes;
-    const wantedBytes = Math.max(isFirst ? neededBytes : 2 * neededBytes, Math.ceil(MARGIN * this.#expectedBytes));
+    const likelyBytes = Math.min(Math.ceil(MARGIN * this.#expectedBytes), MAX_GROWTH * neededBytes);
+    const wantedBytes = Math.max(isFirst ? neededBytes : 2 * neededBytes, likelyBytes);
     const memory = this.#pool.take(headersBytes + wantedBytes);
     // Further messages are probably like these, so both sides get room in the same proportion.
     const spareBytes = memory.length - headersBytes - neededBytes;

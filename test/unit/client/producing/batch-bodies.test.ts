@@ -61,7 +61,15 @@ test('memory that a socket may be reading is neither written again nor reused', 
   expect(pool.idleBytes).toBe(0);
 });
 
-test('a batch of the expected size moves no body, and a steady sender reuses its memory', () => {
+test('a few small messages hold little memory, although the batch before them was large', () => {
+  const bodies = new BatchBodies(new BufferPool(), HEADROOM_BYTES, 256 * 1_024);
+  const batch = new OutBatch(0, 1, KIND, bodies);
+  for (let n = 0; n < 3; n++) batch.add(pendingOf(new Uint8Array(50)));
+
+  expect(bodies.encode(batch.messages, HEADER)?.memory.length).toBeLessThanOrEqual(2_048);
+});
+
+test('a batch of the expected size moves its bodies once, and a steady sender reuses its memory', () => {
   const pool = new BufferPool();
   const used = new Set<ArrayBufferLike>();
   for (let round = 0; round < 10; round++) {
@@ -75,5 +83,5 @@ test('a batch of the expected size moves no body, and a steady sender reuses its
     bodies.release();
   }
 
-  expect(used.size).toBe(1);
+  expect(used.size).toBe(2);
 });
