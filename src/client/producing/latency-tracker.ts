@@ -25,8 +25,8 @@ export class LatencyTracker {
     }
     // A fast answer ends the avoidance at once. Even while a broker is avoided, it gets keyed sends, and all sends if
     // there is only one group.
-    if (avoidMs > 0) this.#avoidUntil.set(brokerName, this.#clock.monotonicMs() + avoidMs);
-    else if (this.#avoidUntil.size > 0) this.#avoidUntil.delete(brokerName);
+    if (avoidMs === 0) this.#avoidUntil.delete(brokerName);
+    else this.#avoidUntil.set(brokerName, this.#clock.monotonicMs() + avoidMs);
   }
 
   failed(brokerName: string): void {
@@ -39,7 +39,7 @@ export class LatencyTracker {
    * meanwhile.
    */
   admits(brokerName: string): boolean {
-    const until = this.#avoidUntil.size === 0 ? undefined : this.#avoidUntil.get(brokerName);
+    const until = this.#avoidUntil.get(brokerName);
     if (until === undefined) return true;
     const now = this.#clock.monotonicMs();
     if (now < until) return false;

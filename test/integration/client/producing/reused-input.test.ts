@@ -6,7 +6,7 @@ type Reading = Pick<Message, 'topic' | 'body' | 'orderingKey' | 'properties'>;
 
 const topic = 'readings';
 const COUNT = 60;
-/** Bodies that share a slab, and one that has its own. Together they need several parts of a bulk. */
+/** Bodies whose batches share a frame, and one that gets its own. Together they need several parts of a bulk. */
 const SIZES = [4, 5_000, 70_000];
 const numbers = Array.from({ length: COUNT }, (_, n) => n);
 
