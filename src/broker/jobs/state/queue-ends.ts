@@ -168,7 +168,10 @@ export class QueueEnds {
     return Math.max(this.#queue.minOffset, popped?.cursor ?? this.#committed);
   }
 
-  /** Workers that have taken a stream over get its uncommitted messages again, also those that it had sent back. */
+  /**
+   * Workers that have taken a stream over get its uncommitted messages again, also those that it had sent back. While
+   * the workers are idle, such a message counts as ended. That loses nothing, because a takeover waits for all retries.
+   */
   #sentBackWith(popped: PopQueue | null): ReadonlyRuns | undefined {
     const { group, topicId, queueId } = this.#place;
     return popped === null ? this.#tables.retries.sentBackIn(group, queueKey(topicId, queueId)) : undefined;

@@ -144,10 +144,7 @@ export class RetainedMessages implements LargeStateTable, CommandHandler<typeof 
     if (batches.length === 0 || logTimesMs.length !== batches.length || !areComplete(queue, from, batches))
       return refused('BAD_REQUEST');
     const { backlogs, retentions, segments, featureLevel } = this.#tables;
-    const limits =
-      command.type === 'keep'
-        ? NO_RUNS
-        : runLimitsOf(queue.topic, { featureLevel: featureLevel, retentions, backlogs });
+    const limits = command.type === 'keep' ? NO_RUNS : runLimitsOf(queue.topic, { featureLevel, retentions, backlogs });
     const run = { position: entry.position, sizeBytes: ENTRY_HEADER_BYTES + entry.body.length };
     const units = joined(batches, run, limits, (position) => segments.baseOf(position));
     if (this.#size + units.length > COPYING_FACTOR * StateLimits.maxRetainedUnits) return refused('TOO_MANY');
@@ -208,7 +205,7 @@ export class RetainedMessages implements LargeStateTable, CommandHandler<typeof 
   /** The messages that a trim of the log would leave. It changes no state. */
   after(trim: LogTrim, budget: Budget): Task<RetainedTrim> {
     const { retentions, featureLevel } = this.#tables;
-    return retainedAfter(trim, this.#queues, { retentions, featureLevel: featureLevel }, budget);
+    return retainedAfter(trim, this.#queues, { retentions, featureLevel }, budget);
   }
 
   /** Applies a result of after(). */
