@@ -16,6 +16,7 @@ import { ANY_REQUEST, causeFor } from '../../requests/refusals/causes.ts';
 import type { Session } from '../../requests/session.ts';
 import { nameRefusal } from '../../state/name-refusal.ts';
 import type { GatheredCommit, QueueOffset } from '../groups/state/commands.ts';
+import { isClaimed } from '../groups/state/groups.ts';
 
 interface WaitingCommit {
   readonly session: Session;
@@ -121,14 +122,23 @@ export class OffsetService implements Deadline, Lifecycle {
       if (!(Number.isSafeInteger(offset) && offset >= 0)) return -ERRORS.BAD_REQUEST.number;
       const key = queueKey(topic.id, queueId);
       if (Math.max(offset, queue.minOffset) < (rewindable?.get(key) ?? 0)) {
-        // Pops do not follow the offset. Only a reset moves them.
-        if (state.pop.queuesOf(request.group)?.get(key)?.isPopping() === true)
-          return -ERRORS.GROUP_MODE_CONFLICT.number;
+        if (this.#wouldPopsIgnore(request.group, key, offset)) return -ERRORS.GROUP_MODE_CONFLICT.number;
         isRewind = true;
       }
       return offsets.push([topic.id, queueId, offset, request.epoch]) - 1;
     });
     return { offsets, places, isRewind };
+  }
+
+  /**
+   * Whether the group's workers would go on at their cursor after a commit has lowered the offset. Only a reset moves
+   * them back, so the jobs in between would seem to wait, and never be delivered.
+   */
+  #wouldPopsIgnore(group: string, key: number, offset: number): boolean {
+    const { groups, pop } = this.#context.state;
+    const popped = pop.queuesOf(group)?.get(key);
+    if (popped === undefined) return false;
+    return popped.isPopping() || (offset < popped.cursor && !isClaimed(groups.named(group)));
   }
 
   due(): void {

@@ -4,6 +4,7 @@ import type { BrokerContext } from '../../../../../src/broker/context.ts';
 import { isRemovedAt } from '../../../../../src/broker/jobs/events/parts.ts';
 import { QueueEnds } from '../../../../../src/broker/jobs/state/queue-ends.ts';
 import { StateLimits } from '../../../../../src/broker/limits.ts';
+import { ERRORS } from '../../../../../src/protocol/errors.ts';
 import { formatMessageId } from '../../../../../src/protocol/message-id.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
 import { makeBatch } from '../../../../tools/support/fake-broker.ts';
@@ -69,4 +70,31 @@ test('the events of a running job stay readable when the removals around it are 
 
   const parts = { context: { state: jobs.state } as BrokerContext };
   expect([0, 1].map((offset) => isRemovedAt(parts, 'g', queue, offset))).toEqual([false, true]);
+});
+
+/** Workers have finished the first two of five jobs, and are idle. Then somebody else commits for their group. */
+async function committedForIdleWorkers(offset: number) {
+  const { jobs, ends } = queueOf(5);
+  const { checkpoint } = await jobs.pop({ maxMessages: 2 });
+  const ranges = [{ queueId: 0, checkpoint, offset: 0, count: 2 }];
+  await jobs.ask(Op.popAckRanges, { ...JOBS, ranges, mayWait: false });
+
+  const offsets = [{ topic: 'jobs', queueId: 0, offset }];
+  const answer = jobs.ask(Op.offsetCommit, { group: 'g', member: '', epoch: 0, offsets, rewinds: true });
+  // The leader gathers commits for a moment.
+  jobs.broker.clock.advance(100);
+  const { errors } = await answer;
+
+  const { reached } = ends;
+  await jobs.pop({ maxMessages: 1 });
+  return { errors, reached, nextJob: ends.popped?.doneOffset() };
+}
+
+test('idle workers go on at a later offset that was committed for them', async () => {
+  expect(await committedForIdleWorkers(4)).toEqual({ errors: [0], reached: 4, nextJob: 4 });
+});
+
+test('a commit cannot move idle workers back, so their finished jobs do not seem to wait', async () => {
+  const errors = [ERRORS.GROUP_MODE_CONFLICT.number];
+  expect(await committedForIdleWorkers(0)).toEqual({ errors, reached: 2, nextJob: 2 });
 });
