@@ -24,7 +24,12 @@ const SEARCH = { fromTimeMs: 0, toTimeMs: Number.MAX_SAFE_INTEGER, max: 1 } as c
 
 type Answer = ResponseBody<'dedupKeyNewest'>;
 
-/** Finds the last job that has taken a key, also if the key is free again (state/indexed-keys.ts). */
+/**
+ * Answers `dedupKeyNewest`: finds the last job that has taken a deduplication key, also if the key is free again.
+ * Clients ask when a program names a job by its key, for example to get its result or to retry its dead letter.
+ *
+ * The tables of keys forget a free key, so the search uses the key index (state/indexed-keys.ts) and reads the log.
+ */
 export class NewestJobs {
   readonly #context: BrokerContext;
   readonly #entries: StoredEntries;
@@ -53,6 +58,7 @@ export class NewestJobs {
     return this.#entries.steadily(look, ({ job }) => job !== undefined).finally(() => this.#reading--);
   }
 
+  /** One search, under the key of each consumer group and under the key with a window. @param group '': all groups */
   async #look(topicId: number, key: Uint8Array, group: string): Promise<Answer> {
     const groups = group === '' ? this.#context.state.jobKeys.groupsOf(topicId) : [group];
     const found: (NewestJob | null)[] = [];
@@ -73,8 +79,10 @@ export class NewestJobs {
   }
 
   /**
-   * The retry of a job with only a `dedupWindowMs` takes no key, so a newer job may lie before it in the log. It counts
-   * only if retention has deleted all other entries of the key.
+   * The newest job that the key index has for a key.
+   *
+   * A job with only a `dedupWindowMs` takes no key when its dead letter is retried. So the entry of that retry may
+   * follow the entry of a newer job, and counts only if retention has deleted all other entries of the key.
    */
   async #indexed(topicId: number, wanted: ScopedKey): Promise<NewestJob | null> {
     let retried: NewestJob | null = null;

@@ -65,8 +65,13 @@ import { tooManyCancelled } from '../delay/service.ts';
 import type { KeyHolder } from './state/dedup-keys.ts';
 
 /**
- * The sends whose batches are guarded. They are operations of their own so that a broker refuses those that it does not
- * know.
+ * The operations that send guarded batches. Each is an operation of its own, so that an older broker refuses it instead
+ * of storing duplicates.
+ * - `sendDeduplicated`: keys with a window.
+ * - `sendUnique`: keys with a window and `dedupUntilFinishedBy` (unique-sends.ts).
+ * - `sendJobs`: keys that follow their job.
+ * - `sendReplacing`: jobs that replace the jobs that have their keys.
+ * - `sendRetries`: dead letters that are sent back to their job queue.
  */
 export type GuardedOp = 'sendDeduplicated' | 'sendUnique' | 'sendJobs' | 'sendReplacing' | 'sendRetries';
 
@@ -109,6 +114,7 @@ export function replacementOf(batch: Uint8Array): CommandOf<'jobsReplace'> {
 /**
  * The ids of the messages that have the keys of a dropped batch, with a space between them; an id is empty if its key
  * is free by now.
+ * @param dropped has a bit for each message whose key was taken
  */
 export function holdersOf({ state }: BrokerContext, topicId: number, batch: Uint8Array, dropped: number): string {
   const ids: string[] = [];
@@ -187,6 +193,7 @@ export function guardedSendCause(context: BrokerContext, code: ErrorCode, part: 
   return ofOldJob ?? sendCause(context, code, part);
 }
 
+/** Answers `dedupKeyGet`: which message has a key now. The answer is empty if the key is free. */
 export function getDedupKey(context: BrokerContext, request: RequestBody<'dedupKeyGet'>): Answer<'dedupKeyGet'> {
   const { state, replica } = context;
   const topic = state.topics.named(request.topic);

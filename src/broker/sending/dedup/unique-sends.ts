@@ -18,10 +18,11 @@ import type { ProduceService, RefusedParts } from '../produce/service.ts';
 import type { GuardedOp } from './service.ts';
 import type { TakenKey } from './state/commands.ts';
 
-/** Memory for the sends that wait, of all connections; and what one costs besides its batches. */
+/** Memory for the sends that wait, of all connections. */
 const MAX_WAITING_BYTES = 64 * 1024 * 1024;
+/** What a waiting send costs besides its batches. */
 const SEND_BYTES = 1024;
-/** Parts of a send whose keys are asked for at a time. Each takes a datagram. */
+/** Parts of a send whose keys are looked up at a time. Each question to another broker group takes a datagram. */
 const ASKED_TOGETHER = 16;
 
 type Kind = 'send' | GuardedOp;
@@ -45,6 +46,7 @@ interface QueuedSends {
   sizeBytes: number;
 }
 
+/** One batch of a send. */
 interface Part {
   /** Its position in the request. */
   readonly at: number;
@@ -59,13 +61,17 @@ interface Claim {
 }
 
 /**
- * Deduplication with `dedupUntilFinishedBy`, which also serves groups that consume a stream. If a key of a `sendUnique`
- * is taken, the leader looks up the job that has it. If that has ended, a release goes into the log just before the
- * batch, which apply then judges like any other. So an acknowledgement knows nothing of keys, and of several sends that
- * find the same ended job, one is stored.
+ * Does the lookups that some sends need before they can be proposed. All sends pass here on their way to the produce
+ * service, and most go straight on. Three kinds wait:
  *
- * If a job queue has moved, the leader also asks its former broker groups about all keys, and logs the duplicates
- * before their batches. A job that is replaced is read if it may have been a dead letter.
+ * - A key with `dedupUntilFinishedBy`, which also serves groups that consume a stream. If the key is taken, the leader
+ *   looks up the job that has it. If that job has ended, a release goes into the log just before the batch, which apply
+ *   then judges like any other. So an acknowledgement knows nothing of keys, and of several sends that find the same
+ *   ended job, one is stored.
+ * - A key in a job queue that has moved. The leader asks the topic's former homes, and logs the duplicates that they
+ *   report before the batch.
+ * - A job that replaces one that may be the retry of a dead letter. The leader reads the old job, to remove its earlier
+ *   copies as well.
  *
  * These lookups take time. Meanwhile the connection's later sends wait here, because their sequences must reach the log
  * in order.
@@ -109,11 +115,13 @@ export class UniqueSends {
     return mayClaim(kind) || (kind === 'sendReplacing' && this.#context.state.retries.hasMarks());
   }
 
+  /** Whether this broker group must read its log for a part. */
   #mustLookUp(kind: Kind, part: Part): boolean {
     const jobs = kind === 'sendReplacing' ? this.#replacedBy(part) : this.#claimsOf(part);
     return jobs.length > 0;
   }
 
+  /** Whether other broker groups must be asked about the keys of a send. */
   #mustAsk({ kind, request }: Send): boolean {
     const { moves, topics } = this.#context.state;
     if (kind === 'send' || (kind !== 'sendRetries' && moves.formerHomes.size === 0)) return false;
@@ -211,6 +219,7 @@ export class UniqueSends {
     }
   }
 
+  /** Does the lookups of a send, logs what they have found, and proposes the send directly behind those commands. */
   async #lookUpAndPropose(session: Session, send: Send, parts: readonly Part[]): Promise<void> {
     const { moves } = this.#context.state;
     const keys: TakenKey[] = [];
@@ -224,7 +233,7 @@ export class UniqueSends {
         for (const { key, group } of mayClaim(send.kind) ? this.#claimsOf(part) : [])
           if (await this.#homes.hasEnded(topic, key[2], group)) keys.push(key);
       } catch (error) {
-        // A silent broker group concerns only its own topics.
+        // A former home does not answer. That refuses only the parts for its topics, and the other parts go on.
         if (error instanceof LedgerError && error.code === 'QUEUES_CLOSED') refused.set(at, error);
         else throw error;
       }
@@ -238,7 +247,8 @@ export class UniqueSends {
         throw new LedgerError('BUSY', 'its topic has changed');
     } catch (error) {
       if (error instanceof AssertionError) throw error;
-      // Producers repeat a send after BUSY. The causes pass: damage under repair, a trim, a relocation or a move.
+      // Producers repeat a send after BUSY. All causes are temporary: damage under repair, a trim, a relocation or a
+      // move.
       session.refuse(
         send.requestId,
         'BUSY',
@@ -257,7 +267,10 @@ export class UniqueSends {
     if (holders.length > 0) this.#log({ type: 'duplicatesSet', holders: [] });
   }
 
-  /** Only a refusal of the proposal matters: if the entry is lost later, so is the batch behind it. */
+  /**
+   * Proposes a command without waiting for its apply: if its entry is lost later, so is the batch behind it.
+   * @returns why the proposal was refused; null if it was not
+   */
   #log(command: PlainCommand): ErrorCode | null {
     let refusal: ErrorCode | null = null;
     this.#commands.propose(command, (error) => {

@@ -19,13 +19,13 @@ import type { BrokerContext } from '../../context.ts';
  */
 
 /**
- * While log time is ahead by no more than this, all timers of the wheel wait for the clocks, which saves reading their
- * batches.
+ * While log time is ahead of the clocks by no more than this, all timers of the wheel simply wait that much longer.
+ * That saves reading their batches to see which are for a time of day.
  */
 export const MAX_SHARED_WAIT_MS = 100;
-/** Log time that passes in a millisecond while it waits for the clocks, at least (src/replica/log-clock.ts). */
+/** While log time waits for the clocks, it runs slower, but at least at this rate (src/replica/log-clock.ts). */
 const LOG_TIME_RATE = 0.5;
-/** A timer that is due a moment before the clocks get there would cost another entry. */
+/** Added to a postponement. A timer that is due a moment before the clocks reach its time would cost another entry. */
 const MARGIN_MS = 5;
 /** Bounds of the time until the next check. Each check appends a reference to the log. */
 const FIRST_CHECK_MS = 1_000;
@@ -34,7 +34,10 @@ const LONGEST_CHECK_MS = 600_000;
 /** Whole ms by which log time is ahead of the clocks; 0 if it is not. */
 export const logTimeAheadMs = ({ replica }: BrokerContext): number => Math.max(0, Math.floor(replica.clocks.aheadMs()));
 
-/** @returns null unless a step of log time would cut short a delay, a window or an interval that begins now */
+/**
+ * The refusal for a request whose delay, window or interval would begin now, and be cut short by a jump of log time.
+ * @returns null if no such jump is expected
+ */
 export function pendingStepError({ replica, state }: BrokerContext): LedgerError | null {
   if (!replica.clocks.isStepPending()) return null;
 
@@ -68,6 +71,9 @@ export function needsForcedTimer(context: BrokerContext, batch: Uint8Array): boo
 /**
  * The clocks may be what is wrong, and jump forwards again. So a message is postponed by no more than it is overdue by
  * log time: then it is late by about as long as the clocks were wrong, and not by as much as they were.
+ *
+ * For example, the clocks are set back by an hour, and corrected after a minute. A message that is due meanwhile is
+ * checked again after 1 s, 1 s, 2 s, 4 s and so on. So it is late by about a minute, and does not wait for the hour.
  * @returns how much log time a due timer must wait; 0: the clocks have reached its time
  */
 export function postponementMs(deliverAtMs: number, logTimeMs: number, aheadMs: number): number {

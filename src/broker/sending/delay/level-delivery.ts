@@ -34,7 +34,11 @@ interface HeldTimers {
   readonly postponed: readonly (Postponement | undefined)[];
 }
 
-/** Delivers the messages of one level's queue, at the leader. Continues from the replicated offset. */
+/**
+ * Delivers the due messages of one delay level, at the leader (timer-delivery.ts has the overview). A level's timers
+ * are due in the order of its queue. So propose() reads the queue from the replicated offset of the last delivery on,
+ * and proposes references for the timers that are due.
+ */
 export class LevelDelivery implements ProposalSource {
   readonly name: string;
   readonly loop: ProposalLoop;
@@ -42,6 +46,7 @@ export class LevelDelivery implements ProposalSource {
   readonly #context: BrokerContext;
   readonly #references: WaitingReferences;
   readonly #wheel: WheelDelivery;
+  /** The buffer for reads of the level's queue. Only a level that is used gets one. */
   #units: UnitBatch | null = null;
   /** End of the last proposed range, while entries are in flight. */
   #proposedTo = 0;
@@ -68,10 +73,15 @@ export class LevelDelivery implements ProposalSource {
     this.loop = new ProposalLoop(context, commands, this);
   }
 
+  /** The first offset of the level's queue that is neither delivered nor proposed. */
   get #from(): number {
     return this.loop.inFlight > 0 ? this.#proposedTo : this.#context.state.timers.levels.delivered(this.#level);
   }
 
+  /**
+   * Proposes one entry, or lets the loop sleep until the next timer is due. @returns false if there is nothing to
+   * propose
+   */
   async propose(): Promise<boolean> {
     const from = this.#from;
     const queue = this.#context.state.timers.levels.known(this.#level);
@@ -120,8 +130,9 @@ export class LevelDelivery implements ProposalSource {
   }
 
   /**
-   * A message that has followed its key waits in the wheel, even if it was sent with a level. So in a topic whose keys
-   * have moved, a level must not get ahead of the wheel, for example when both are overdue after an election.
+   * A delayed message that has moved to the new queue of its ordering key waits in the wheel, even if it was sent with
+   * a level. Later messages of that key must not overtake it. So in a topic whose keys have moved, a level must not get
+   * ahead of the wheel, for example when both are overdue after an election.
    * @returns the number of leading references that cannot overtake such a message
    */
   #countBehindWheel({ logTimeMs }: UnitBatch, references: readonly DeliveryReference[]): number {
@@ -165,7 +176,10 @@ export class LevelDelivery implements ProposalSource {
     return { asOf, postponed: await heldPostponements(this.#context, this.#references, references) };
   }
 
-  /** During a wait, earlier entries may have failed, or the leadership may have ended and come back. */
+  /**
+   * Whether `from` is still the next offset to propose. During a wait, earlier entries may have failed, or the
+   * leadership may have ended and come back.
+   */
   #continuesAt(from: number): boolean {
     return this.#context.leadership.ready && this.#from === from;
   }

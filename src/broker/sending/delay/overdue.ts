@@ -5,8 +5,8 @@ import { bucketOf } from './state/timer-wheel.ts';
 const UNITS_PER_READ = 4_096;
 
 /**
- * Counts the delayed messages and retries that are due and not delivered, including cancelled ones. It reads indexes,
- * not the log.
+ * Counts the delayed messages and retries that are due and not delivered, including cancelled ones. `cluster resume`
+ * reports that number for a restored broker group. It reads indexes, not the log.
  */
 export async function countOverdue(context: BrokerContext): Promise<number> {
   const { levels, wheel } = context.state.timers;
@@ -24,7 +24,10 @@ export async function countOverdue(context: BrokerContext): Promise<number> {
   return messages;
 }
 
-/** The earliest due time of the delayed messages and retries that are not delivered; infinite if there is none. */
+/**
+ * The earliest due time of the delayed messages and retries that are not delivered; infinite if there is none. Users'
+ * tests let time jump there (src/testing/advance.ts).
+ */
 export async function firstDueMs(context: BrokerContext): Promise<number> {
   const { levels, wheel } = context.state.timers;
   const units = new UnitBatch(1);

@@ -6,12 +6,12 @@ import type { WaitingPlace } from './service.ts';
 import type { WaitingReferences, WaitingUnit } from './waiting-references.ts';
 
 const UNITS_PER_READ = 256;
-/** The list of a level has its number, and that of a bucket has its number plus this. */
+/** The walk numbers levels and buckets in one series: a level by its number, and a bucket by its number plus this. */
 const FIRST_BUCKET_LIST = 0x1_0000;
 
 export interface PendingTimer extends WaitingPlace {
   readonly reference: DeliveryReference;
-  /** Its messages that are neither cancelled nor taken out. */
+  /** The number of its messages that are neither cancelled, run early nor taken out for a parcel. */
   readonly messages: number;
 }
 
@@ -19,10 +19,11 @@ export interface PendingTimer extends WaitingPlace {
 export type ReadOffsets = Map<QueueState, number>;
 
 /**
- * Walks over the timers of all levels and buckets, each in the order of the log. Retention moves a timer only to the
- * end of its bucket, so the walk misses none.
+ * Walks over the timers of all levels and buckets, each in the order of the log. The move of a job queue finds its
+ * delayed messages in this way (rescaling/moves). Retention moves a timer only to the end of its bucket, so the walk
+ * misses none.
  * @param offsets are advanced, so a further call with them finds only the timers that this one has not yielded
- * @throws as WaitingReferences.of()
+ * @throws LedgerError REPAIRING, OFFSET_OUT_OF_RANGE
  */
 export async function* pendingTimers(
   { scheduler, state }: BrokerContext,

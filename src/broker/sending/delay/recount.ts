@@ -14,10 +14,12 @@ interface TimerRange {
 }
 
 /**
- * Walks over the timers that wait at the moment of the call, at the leader.
- * @param count gets them in rounds. Small buckets share a round, because their references are often neighbours in the
- * log
- * @returns false if it may have missed some
+ * Walks over the timers that wait at the moment of the call, at the leader. A snapshot lacks the numbers of waiting
+ * retries and delayed sends (state/retry-tally.ts, state/send-tally.ts), so the leader counts them again after a
+ * restore. Apply counts the changes since the call, so the walk must ignore them.
+ * @param count gets the timers in rounds. Small buckets share a round, because their references are often neighbours in
+ * the log
+ * @returns false if the walk may have missed timers
  */
 export async function recount(
   context: BrokerContext,
@@ -32,7 +34,7 @@ export async function recount(
       round.push(...units);
       if (round.length >= UNITS_PER_READ) await count(round.splice(0));
     }
-    // Units were deleted meanwhile.
+    // Retention has deleted units during the walk.
     if (queue.minOffset > from) return false;
   }
 

@@ -42,7 +42,7 @@ export interface WaitingPlace {
   readonly level: number;
   /** ms of log time. */
   readonly dueMs: number;
-  /** Position in its index unit: that of the batch, or of the reference that waits for it. */
+  /** The log position that the timer's unit names: that of the batch, or of a reference to the batch. */
   readonly timerPosition: number;
 }
 
@@ -56,10 +56,14 @@ export interface DelayedMessage extends WaitingPlace {
 interface Waiting extends DelayedMessage {
   /** Places the message in its queue. */
   readonly reference: DeliveryReference;
+  /** The entry that has its batch, header and body. */
   readonly entry: Uint8Array;
 }
 
-/** Finds, lists and cancels delayed messages, and delivers them early. `timer-delivery.ts` has the overview. */
+/**
+ * Serves the requests about delayed messages: it lists timers, cancels a message, or delivers it early. Lookups of jobs
+ * also ask it whether a message still waits. `timer-delivery.ts` has the overview.
+ */
 export class DelayService {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
@@ -81,7 +85,12 @@ export class DelayService {
     this.#delivery = delivery;
   }
 
-  /** @param entry of a batch, header and body @returns null if the batch is not delayed, or not any more */
+  /**
+   * Finds the timer of a stored batch. The timer points at the batch itself, or at a reference if the batch was
+   * relocated, postponed or committed by a transaction.
+   * @param entry of a batch, header and body
+   * @returns null if the batch is not delayed, or not any more
+   */
   async placeOf(entry: Uint8Array): Promise<WaitingPlace | null> {
     const flag = batchFlags(entry, ENTRY_HEADER_BYTES) & DEFERRED_FLAGS;
     const position = readU53(entry, Entry.position);
@@ -102,7 +111,7 @@ export class DelayService {
         return (await hasUnitAt(wheel.known(bucketOf(timerMs)), position))
           ? { level: 0, dueMs: timerMs, timerPosition: position }
           : null;
-      // It may have been postponed.
+      // The first timer is over, but it may have been postponed: for the clocks, or by a hold.
       return flag === BatchFlag.deliverAt ? this.#referencePlaceOf(position) : this.#heldPlaceOf(entry);
     }
     // The delay levels may have been different when the message was stored.
@@ -150,7 +159,11 @@ export class DelayService {
     return place !== null && this.#context.state.timers.isWaiting(place.dueMs, position) ? place : null;
   }
 
-  /** @param position of the reference that a send-back has written @returns null if the retry does not wait any more */
+  /**
+   * When the retry of a stream's message is due.
+   * @param position of the reference that a send-back has written
+   * @returns null if the retry does not wait any more
+   */
   async retryDueMs(position: number): Promise<number | null> {
     const { levels } = this.#context.state.timers;
     for (let level = 1; level <= levels.count; level++) {
@@ -175,6 +188,8 @@ export class DelayService {
   }
 
   /**
+   * Cancels a delayed message. `asked` recognises a repeated request, which gets the first answer, unless that
+   * cancellation has missed its message.
    * @throws LedgerError MESSAGE_NOT_FOUND, ALREADY_DELIVERED, TOO_MANY, TOPIC_NOT_FOUND, BAD_REQUEST, and any error of
    * a command
    */
@@ -262,7 +277,11 @@ export class DelayService {
     );
   }
 
-  /** @returns where the message waits, or why it cannot be cancelled */
+  /**
+   * Finds a delayed message by its id. The id index can name several entries, because relocations and moves copy a
+   * batch.
+   * @returns where the message waits, or why it cannot be cancelled
+   */
   async #waitingAt(
     high: Uint8Array,
     low: number,
@@ -287,7 +306,7 @@ export class DelayService {
       if (place === null) continue;
       // A job that has moved away and back waits in a later entry.
       if (this.hasRunEarly(entry, messageIndex)) continue;
-      // Each message of the batch that is not cancelled needs a reference of its own.
+      // At delivery, each other message of the batch will need a reference of its own, and all must fit into one entry.
       if (count > MAX_CANCELLABLE_MESSAGES)
         throw new LedgerError(
           'BAD_REQUEST',
@@ -320,7 +339,9 @@ export class DelayService {
     );
   }
 
-  /** Whether it is neither delivered, cancelled nor moved within the log. It reads only the state. */
+  /**
+   * Whether a message that was found earlier is neither delivered, cancelled nor relocated. It reads only the state.
+   */
   stillWaits({ level, dueMs, timerPosition, stored, messageIndex }: DelayedMessage): boolean {
     const { relocated, timers } = this.#context.state;
     if (timers.cancelled.has(stored, messageIndex) || relocated.isMoved(timerPosition)) return false;
@@ -332,7 +353,10 @@ export class DelayService {
     return this.#context.state.timers.cancelled.has(readU53(entry, Entry.position), messageIndex);
   }
 
-  /** Whether this message of a waiting batch has left it for its queue. It counts as cancelled, too. */
+  /**
+   * Whether this message has left its waiting batch: it was run early, split off, or taken out for a parcel.
+   * isCancelled() is true for it, too.
+   */
   hasRunEarly(entry: Uint8Array, messageIndex: number): boolean {
     return this.#context.state.timers.cancelled.hasRunEarly(readU53(entry, Entry.position), messageIndex);
   }
@@ -403,7 +427,10 @@ async function hasUnitAt(queue: QueueState | undefined, position: number): Promi
   return queue !== undefined && (await baseOffsetOf(queue, position)) !== null;
 }
 
-/** @returns the due time in the unit of that position; null if the queue has no such unit */
+/**
+ * @returns the time in the unit of that position: in a bucket the due time, in a level the time at which it was stored;
+ * null if the queue has no such unit
+ */
 async function timeOf(queue: QueueState, position: number): Promise<number | null> {
   const unit = await unitAt(queue, position);
   return unit === null ? null : (unit.logTimeMs[0] as number);

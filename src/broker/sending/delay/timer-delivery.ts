@@ -57,6 +57,7 @@ export class TimerDelivery implements TimersListener, Lifecycle {
     context.state.timers.listen(this);
   }
 
+  /** The timers of the wheel that the leader has in memory, for metrics and lists. */
   get near(): WheelDelivery['near'] {
     return this.#wheel.near;
   }

@@ -13,10 +13,12 @@ interface Chunk {
 }
 
 /**
- * Timers in memory: a min-max heap, which finds both the first and the last one in the order of delivery. A timer on an
- * even level (the top is level 0) comes before all timers below it, and a timer on an odd level comes after them. The
- * heap consists of columns instead of objects, with 84 bytes for each timer. A slot identifies a timer until it is
- * freed.
+ * The next timers of the wheel, in the leader's memory (wheel-delivery.ts). It is a min-max heap, which finds both the
+ * first timer, to deliver it, and the last one, to forget it when memory is full. A timer on an even level (the top is
+ * level 0) comes before all timers below it, and a timer on an odd level comes after them.
+ *
+ * The heap consists of columns instead of objects, with 84 bytes for each timer. A *slot* is the index of a timer in
+ * these columns, and identifies it until it is freed.
  */
 export class TimerHeap {
   readonly #chunks: Chunk[] = [];

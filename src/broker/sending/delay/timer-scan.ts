@@ -7,7 +7,7 @@ import type { WaitingUnit } from './waiting-references.ts';
 
 const UNITS_PER_READ = 4_096;
 
-/** Timers as columns, in the order of the log. */
+/** The timers that a scan has found, in the order of the log. Columns avoid an object for each timer. */
 export class TimerColumns {
   length = 0;
   dueMs = new Float64Array(UNITS_PER_READ);
@@ -16,6 +16,7 @@ export class TimerColumns {
   count = new Uint32Array(UNITS_PER_READ);
   tagBloom = new Uint32Array(UNITS_PER_READ);
 
+  /** Appends unit `i` as a timer. */
   take(units: UnitBatch, i: number): void {
     if (this.length === this.dueMs.length) this.#grow();
     const at = this.length++;
@@ -80,10 +81,10 @@ export interface TimerScanOptions {
 }
 
 /**
- * Reads the first timers of a bucket. Its units are in log order, so all of them have to be read; the event loop can
- * run other work in between.
- * @param found called in the same turn in which the queue's last units were read; `columns` has every timer after
- * `after` up to `upTo`
+ * Reads the timers of a bucket that are due first, for the leader's heap (wheel-delivery.ts). The bucket's units are in
+ * log order, so all of them have to be read; the event loop can run other work in between.
+ * @param found called in the same turn in which the queue's last units were read, so no timer can be added unseen;
+ * `columns` has every timer after `after` up to `upTo`
  */
 export async function scanTimers(
   { queue, after, last, keep, scheduler, ended }: TimerScanOptions,

@@ -9,8 +9,8 @@ export interface TimerUnit extends WaitingUnit {
 }
 
 /**
- * Reads the queue of a level or a bucket from an offset on, in the order of the log. It also gets the units that are
- * added meanwhile.
+ * Reads the timers of a level or a bucket from an offset on, in the order of the log, for a recount or a list of
+ * delayed jobs. It also gets the timers that are added meanwhile.
  */
 export async function* timersIn(
   { scheduler, unitsPerRead }: { readonly scheduler: Scheduler; readonly unitsPerRead: number },

@@ -41,7 +41,9 @@ const headBytes = (unit: WaitingUnit): number =>
   unit.sizeBytes === REFERENCE_BYTES ? REFERENCE_BYTES : ENTRY_HEADER_BYTES;
 
 /**
- * Reads what the units of a waiting queue deliver, and to which queue, at the leader. Only entriesOf() reads bodies.
+ * Turns timers into the references that deliver them, at the leader. A timer's unit lacks the topic and queue of its
+ * messages, so this class reads them from the log: from the header of the batch's entry, or from the reference at which
+ * the timer points. Deliveries, lists, recounts and moves use it. Only entriesOf() reads whole entries.
  */
 export class WaitingReferences {
   readonly ranges: LogRanges;
@@ -75,7 +77,10 @@ export class WaitingReferences {
     return this.ranges.readCold(cold, found).then(() => references);
   }
 
-  /** Null if the bytes are not in memory, or damaged there. of() reports damage when the reference is needed. */
+  /**
+   * Like of() for one unit, without reading a file. Null if the bytes are not in memory, or damaged there. of() reports
+   * damage when the reference is needed.
+   */
   hot(unit: WaitingUnit): DeliveryReference | null {
     const head = this.#context.replica.readHot(unit.position, headBytes(unit));
     return head === null ? null : decode(unit, head);
@@ -106,9 +111,7 @@ export class WaitingReferences {
     return times;
   }
 
-  /**
-   * @returns for each batch the id of its first message, as four numbers. Like the times above, they are not verified
-   */
+  /** @returns for each batch the id of its first message, as four numbers. No checksum has verified them */
   async firstIdsOf(batches: readonly StoredBatch[]): Promise<number[][]> {
     const ids: number[][] = new Array(batches.length);
     const headers = batches.map(({ position }) => ({ position, sizeBytes: BATCH_HEADER_BYTES }));
@@ -147,6 +150,7 @@ export class WaitingReferences {
     return entries;
   }
 
+  /** Where a batch begins now. @param name the position at which its entry was stored first */
   #batchAt(name: number): number {
     return this.#context.state.relocated.placeOf(name) + ENTRY_HEADER_BYTES;
   }
@@ -193,7 +197,7 @@ function referenceOfBatch(
   };
 }
 
-/** A due timer waits again. */
+/** The leader's decision that a due timer waits again: for the clocks (clock-wait.ts), or because of a hold. */
 export interface Postponement {
   readonly waitMs: number;
   /** The indexes of the batch's messages that are delivered now. */
@@ -205,15 +209,17 @@ export interface LeftReferences {
   /** Number of units, from the first one on, that the references cover. The others do not fit into one entry. */
   readonly units: number;
   readonly references: readonly DeliveryReference[];
-  /** For each reference, as `timersPostpone` has them. */
+  /** For each reference, how much longer it waits: 0 if it is delivered, or SPLIT_OFF. Empty if all are delivered. */
   readonly waitsMs: readonly number[];
   /** Positions of the batches that have cancelled messages. */
   readonly cancelled: readonly number[];
 }
 
 /**
- * If some messages of a batch were cancelled, each of the others gets a reference of its own.
- * @param postponed by the place in `references`. These stay whole, since more of their messages may be cancelled
+ * Makes the references of a delivery entry from those of due timers. If some messages of a batch were cancelled, each
+ * of the others gets a reference of its own.
+ * @param postponed by the index in `references`. A postponed batch keeps one reference, since more of its messages may
+ * still be cancelled
  */
 export function withoutCancelled(
   references: readonly DeliveryReference[],
@@ -258,7 +264,10 @@ export function withoutCancelled(
   return { units: references.length, references: left, waitsMs, cancelled };
 }
 
-/** References into the log that end when the units are delivered: pairs [segment base, number of references]. */
+/**
+ * The uses of segments that end when the units are delivered, as pairs [segment base, number of uses]. A unit that
+ * points at a reference uses two segments: that of the reference, and that of its batch.
+ */
 export function releasedBy(
   units: readonly WaitingUnit[],
   references: readonly DeliveryReference[],

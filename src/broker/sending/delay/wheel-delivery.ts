@@ -38,6 +38,7 @@ const FILL = 1_024;
 /** Delay before the next try after a bucket could not be read. */
 const RELOAD_MS = 1_000;
 const END_OF_TIME: TimerKey = { dueMs: Number.POSITIVE_INFINITY, position: Number.POSITIVE_INFINITY };
+/** Where an encoded reference has these fields (../references/state/delivery.ts). */
 const REFERENCE_TOPIC_AT = 28;
 const REFERENCE_COUNT_AT = 24;
 
@@ -46,17 +47,23 @@ const REFERENCE_COUNT_AT = 24;
  * their references if the headers of their entries were read. The other timers stay in their buckets on disk until they
  * are next. A bucket beyond the next hour is read only if no earlier timer is left, so a new leader reads few of them,
  * however many there are.
+ *
+ * For example, the heap has all timers up to 14:20, which is #loadedTo. A new timer for 14:10 goes into the heap at
+ * apply. One for 14:40 stays on disk, until the heap runs low and the bucket of 14:00 is scanned again.
  */
 export class WheelDelivery implements ProposalSource {
   readonly name = 'timers';
   readonly loop: ProposalLoop;
   readonly #context: BrokerContext;
   readonly #references: WaitingReferences;
+  /** The limit of timers in the heap. */
   readonly #maxNear: number;
+  /** The smaller limit that applies while the heap reaches beyond the next hour. */
   readonly #maxFar: number;
   readonly #heap = new TimerHeap();
   /** All timers between the cursor and this key are in memory or in a pending entry. */
   #loadedTo: TimerKey = END_OF_TIME;
+  /** This replica is the ready leader. */
   #active = false;
   #loading = false;
   /** The bucket of the last load, if that has failed. */
@@ -69,7 +76,12 @@ export class WheelDelivery implements ProposalSource {
   #loads = 0;
   /** Counts leaderships. Slots of an earlier one are invalid. */
   #leadership = 0;
+  /** Apply has added a timer to the heap, so the loop must run again: that timer may be the first one now. */
   #grown = false;
+  /**
+   * Counts the calls of restart(), which puts earlier timers back on the heap. If that happens while propose() awaits a
+   * read, its own timers must not be proposed: the cursor would pass the earlier ones.
+   */
   #restarts = 0;
   /** End of the last proposed range, while entries are in flight. */
   #proposedTo: TimerKey = END_OF_TIME;
@@ -126,6 +138,7 @@ export class WheelDelivery implements ProposalSource {
     this.#heap.clear();
   }
 
+  /** Apply has added a timer to a bucket. It also enters the heap, unless a later scan is going to find it. */
   onTimer(dueMs: number, position: number, sizeBytes: number, count: number, tagBloom: number): void {
     if (!this.#active || isAfter(dueMs, position, this.#loadedTo)) return;
     if (this.#heap.size >= this.#maxNear) this.#forgetAfter(this.#heap.dropLast());
@@ -176,6 +189,7 @@ export class WheelDelivery implements ProposalSource {
     encodeReference(reference, this.#heap.referenceBytes(slot), this.#heap.referenceAt(slot));
   }
 
+  /** Whether the slot has its reference, and not only the fields of its unit. */
   #isReady(slot: number): boolean {
     return readU32(this.#heap.referenceBytes(slot), this.#heap.referenceAt(slot) + REFERENCE_TOPIC_AT) !== 0;
   }
@@ -215,6 +229,7 @@ export class WheelDelivery implements ProposalSource {
 
   // ---- from the buckets ---------------------------------------------------------------------------------------------
 
+  /** Starts a scan of the next bucket if the heap has room for its timers, or is about to need them. */
   #loadMore(): void {
     if (this.#taking || this.#loading) return;
     const bucket = this.#nextBucket();
@@ -271,6 +286,7 @@ export class WheelDelivery implements ProposalSource {
     });
   }
 
+  /** Puts the timers that a scan has found on the heap, in steps, and then reads their references. */
   *#take(columns: TimerColumns, upTo: TimerKey, leadership: number): Task {
     if (leadership !== this.#leadership) return;
     const slots = new Uint32Array(columns.length);
@@ -289,7 +305,7 @@ export class WheelDelivery implements ProposalSource {
     this.#fill(columns, slots).catch((error: unknown) => this.#notLoaded(bucketOf(upTo.dueMs), error));
   }
 
-  /** Missing headers are read when their timers are due; a bucket is read again after RELOAD_MS. */
+  /** Reports a failed read, and tries again after RELOAD_MS. Missing headers are read when their timers are due. */
   #notLoaded(bucket: number, error: unknown): void {
     if (error instanceof AssertionError) throw error;
     this.#context.metrics.event('timers not loaded', { bucket, error: String(error) });
@@ -322,6 +338,7 @@ export class WheelDelivery implements ProposalSource {
 
   // ---- due timers ---------------------------------------------------------------------------------------------------
 
+  /** Proposes one entry for the timers that are due. @returns false if there is nothing to propose */
   async propose(): Promise<boolean> {
     if (this.#taking) return false;
     const { state } = this.#context;
@@ -361,7 +378,11 @@ export class WheelDelivery implements ProposalSource {
     return true;
   }
 
-  /** @param waitMs how long every timer waits beyond its due time */
+  /**
+   * Takes the due timers off the heap, and drops those that retention has relocated. If none is due, the loop sleeps
+   * until the first one is.
+   * @param waitMs how long every timer waits beyond its due time
+   */
   #takeDue(waitMs: number): number[] {
     const limitMs = Math.min(proposableLogTimeMs(this.#context), this.#context.replica.logTimeMs() - waitMs);
     const slots: number[] = [];
@@ -408,7 +429,7 @@ export class WheelDelivery implements ProposalSource {
     });
   }
 
-  /** @param postponed by the place in `due`; missing: the timer is delivered */
+  /** @param postponed by the index in `due`; missing: the timer is delivered */
   #propose(
     due: readonly number[],
     postponed: readonly (Postponement | undefined)[],
@@ -450,6 +471,7 @@ export class WheelDelivery implements ProposalSource {
     });
   }
 
+  /** The entry of these timers was applied: counts their messages, and frees their slots. */
   #passed(slots: readonly number[], postponed: readonly (Postponement | undefined)[]): void {
     const { metrics, replica } = this.#context;
     const now = replica.logTimeMs();

@@ -3,6 +3,7 @@ import type { BrokerContext } from '../../context.ts';
 import type { Answer } from '../../requests/answers.ts';
 import { change } from '../../requests/proposals/changes.ts';
 
+/** Answers `importRecord`, by which `message import` and `archive replay` record their runs (state.ts). */
 export function recordImport(
   { state }: BrokerContext,
   { topic, digest, run, replaces }: RequestBody<'importRecord'>,

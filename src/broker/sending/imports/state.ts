@@ -5,6 +5,7 @@ import type { CommandsIn } from '../../state/command.ts';
 import { type CommandHandler, type CommandResult, resultOf, type StateTable } from '../../state/state-table.ts';
 import type { IMPORT_COMMANDS } from './commands.ts';
 
+/** `digest` is the hash of the input. protocol/operations/imports.ts describes the other fields. */
 type Row = readonly [topicId: number, digest: string, startedMs: number, layout: number, isFinished: boolean];
 
 const keyOf = (topicId: number, digest: string): string => `${topicId} ${digest}`;
@@ -15,8 +16,11 @@ interface Tables {
 }
 
 /**
- * The last run of each import into a topic. Producer states recognise a repeated batch only for a day, so this table
- * tells a repeated command that its input is stored. A row lasts as long as its topic, unless the table is full.
+ * Makes `ledgermq message import` and `archive replay` safe to repeat. The table has the last run for each input and
+ * topic, which the command line records (cli/messages/import-record.ts).
+ *
+ * Producer states recognise a repeated batch only for a day. This table also tells a much later repetition that its
+ * input is stored. A row lasts as long as its topic, unless the table is full.
  */
 export class Imports implements StateTable, CommandHandler<typeof IMPORT_COMMANDS> {
   readonly name = 'imports';

@@ -4,7 +4,7 @@ import { Fifo } from '../../../base/fifo.ts';
 import type { SendPart } from '../../../protocol/operations/send.ts';
 import type { Session } from '../../requests/session.ts';
 
-/** What all sends of one kind share. */
+/** How the produce service explains the errors of a send, and measures its latency. */
 export interface SendReports {
   /** What the code of an error means for a part. */
   explain(error: number, part: SendPart): string;
@@ -12,7 +12,10 @@ export interface SendReports {
   answered(arrivedMs: number, error: number): void;
 }
 
-/** A send request; it is answered when every part has its result. */
+/**
+ * Gathers the results of the parts of one send request, and answers when every part has one. A *part* is a batch for
+ * one queue.
+ */
 export class SendGather {
   readonly session: Session;
   readonly #requestId: number;
@@ -21,9 +24,11 @@ export class SendGather {
   readonly #reports: SendReports;
   /** Error, base offset and log time of each part; null until the first is stored. */
   #results: Float64Array | null = null;
-  /** By part; null while none was refused or dropped. */
+  /** By part, the text that goes with its result; null while no part was refused or dropped. */
   #causes: string[] | null = null;
+  /** The error of the first part that failed, or 0. */
   #error = 0;
+  /** The number of parts without a result. */
   #missing: number;
 
   constructor(
@@ -42,6 +47,7 @@ export class SendGather {
   }
 
   /**
+   * Sets the result of a part.
    * @param cause of the error; default: what its code means for this part. For a dropped part: the holders of its keys
    */
   set(part: number, error: number, baseOffset: number, logTimeMs: number, cause?: string): void {
@@ -68,8 +74,10 @@ export class SendGather {
 
 /** A part of a send, and the entry that has its batch. */
 export interface PendingPart {
+  /** Index of the entry in the log. */
   readonly index: number;
   readonly gather: SendGather;
+  /** Index of the part in its request. */
   readonly part: number;
   /** Its replication mode. */
   readonly mode: number;
@@ -79,7 +87,10 @@ export interface PendingPart {
 export class PendingSends {
   readonly #capacity: number;
   readonly #parts = new Fifo<PendingPart>();
-  /** The parts of each client. They are counted only from when capacity gets scarce until half of it is free again. */
+  /**
+   * The number of parts of each client, so that one client cannot take all places. They are counted only from when
+   * capacity gets scarce until half of it is free again.
+   */
   #bySession: Map<Session, number> | null = null;
 
   constructor(capacity: number) {

@@ -15,16 +15,19 @@ import type { BrokerContext } from '../../context.ts';
 type RouteRefusal = 'QUEUES_CLOSED' | 'ROUTE_CHANGED';
 
 /**
- * Decides whether a batch may still enter the queue that its producer's route has chosen.
+ * Decides whether a batch may still enter the queue that its producer has chosen. The producer's route may be outdated,
+ * because the topic's keys have moved or its queues here are closed. The produce service asks before each proposal.
  *
  * QUEUES_CLOSED speaks only of this attempt. ROUTE_CHANGED promises that no attempt of the batch is stored, so its
- * producer may send the messages elsewhere even if it has lost an earlier answer.
+ * producer may send the messages elsewhere even if it has lost an earlier answer. A wrong promise would store them
+ * twice.
  */
 export class RouteCheck {
   readonly #context: BrokerContext;
   readonly #isIntact: (batch: Uint8Array) => boolean;
   /** For each topic, the last batch that may have been proposed before this version of the topic was applied. */
   #lastBefore = new WeakMap<TopicState, { readonly version: number; readonly index: number }>();
+  /** Index of the last batch that this leader has proposed, for any topic. */
   #lastIndex = 0;
 
   constructor(context: BrokerContext, isIntact: (batch: Uint8Array) => boolean) {
@@ -36,7 +39,7 @@ export class RouteCheck {
     this.#lastIndex = index;
   }
 
-  /** The next leader may truncate the proposed entries. */
+  /** Called when the leadership ends. The next leader may truncate the proposed entries. */
   clear(): void {
     this.#lastBefore = new WeakMap();
     this.#lastIndex = 0;
@@ -64,7 +67,10 @@ export class RouteCheck {
     return error === 'UNKNOWN_PRODUCER' || error === 'FENCED' ? error : refusal;
   }
 
-  /** A dead letter is retried in the entry that marks it, so it goes back to its own queue even if that is closed. */
+  /**
+   * Whether a batch is the retry of a dead letter, which needs no route check. One entry both stores the job and
+   * records that its letter was retried. So the job must go to this broker group, even if its queue is closed.
+   */
   admitsRetry(batch: Uint8Array): boolean {
     return this.#isIntact(batch) && retriedLetterOf(batch) !== null;
   }
@@ -78,7 +84,10 @@ export class RouteCheck {
       : this.#context.state.seals.refusal(topic, routeVersion);
   }
 
-  /** Apply does not check routes, so an attempt that was proposed before the topic changed is still stored. */
+  /**
+   * Whether an earlier attempt of a batch may still be on its way to apply. Apply does not check routes, so an attempt
+   * that was proposed before the topic changed is going to be stored.
+   */
   #mayHaveUnapplied(topic: TopicState): boolean {
     let last = this.#lastBefore.get(topic);
     if (last?.version !== topic.version) {

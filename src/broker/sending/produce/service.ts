@@ -44,19 +44,31 @@ import { UnversionedSenders } from './unversioned-senders.ts';
 const FORCE_TIMER = encodeCommand({ type: 'timerHold' });
 const NO_OFFSET = -1;
 
+/** The parts of a send that ../dedup/unique-sends.ts has refused already, by their index in the request. */
 export type RefusedParts = ReadonlyMap<number, LedgerError>;
 /** Why retention has no room for sends; null if it has. */
 interface SpaceRefusals {
   /** The disks are full. */
   all(): ErrorCode | null;
-  /** The topic's extended retention could not keep them. */
+  /** The topic's extended retention has no room for more messages. */
   of(topic: TopicState): LedgerError | null;
 }
 type BatchListener = (queue: QueueState, index: number, batch: Uint8Array, isGuarded: boolean) => void;
 
 /**
- * Checks sends, proposes their batches and responds. Parts are handled in the order of arrival, so that the log has the
- * batches of one connection in the order of its frames. Each part has its own result.
+ * Stores what producers send. A send request has *parts*, each a batch for one queue, and each part has its own result.
+ *
+ *  1. The leader checks a part: permission, quota, route (route-check.ts), room and form. It proposes the batch as it
+ *     has arrived, as one entry of the log. The part then waits in pending-sends.ts.
+ *  2. Apply checks the producer's sequence, so that a repeated batch is stored once, and gives the messages their
+ *     offsets (state/batch-placement.ts).
+ *  3. applied() gets that result, and the request is answered when all its parts have one.
+ *
+ * The replication mode can change when a part is answered: `leader` answers after step 1 if apply is certain to accept
+ * the batch, and `all` also waits for the followers that are in sync.
+ *
+ * Parts are handled in the order of arrival, so that the log has the batches of one connection in the order of its
+ * frames.
  */
 export class ProduceService implements Lifecycle {
   readonly #context: BrokerContext;
@@ -69,7 +81,10 @@ export class ProduceService implements Lifecycle {
   readonly #unversioned = new UnversionedSenders();
   readonly #routes: RouteCheck;
 
-  /** @param onProposed called after a batch was proposed that is meant to enter its queue at apply */
+  /**
+   * @param onProposed called after a batch was proposed that is meant to enter its queue at apply. Pops can then take
+   * its messages without waiting for the commit
+   */
   constructor(context: BrokerContext, space: SpaceRefusals, onProposed: BatchListener) {
     const { clock, limits, metrics } = context;
     this.#space = space;
@@ -203,7 +218,9 @@ export class ProduceService implements Lifecycle {
     if (this.#context.leadership.ready) this.#context.metrics.sendLatencyMs(0, ERRORS[code].number);
   }
 
-  /** A one-way send has no answer by which the gateway could count its refusal. */
+  /**
+   * Counts the refusal of a one-way send. The gateway counts other refusals by their answers, but this send gets none.
+   */
   #noteDropped(session: Session, body: SendRequest, code: ErrorCode, cause?: string, part?: number): void {
     if (body.oneWay) this.#context.observations.refusals.refused(session, { op: Op.send, body }, code, cause, part);
   }
@@ -321,9 +338,9 @@ export class ProduceService implements Lifecycle {
   }
 
   /**
-   * Proposes the commands that say how a batch is applied: its jobs replace others, or it must not be delivered before
-   * the clocks have reached its time. That command must be the last entry before the batch.
-   * @returns why that is not possible
+   * Proposes the commands that say how a batch is applied: `jobsReplace` if its jobs replace others, and `timerHold` if
+   * it must wait until the clocks have reached its time. `timerHold` must be the last entry before the batch.
+   * @returns why a command was refused; null if none was
    */
   #proposeBefore(batch: Uint8Array, guarded: GuardedOp | null): ErrorCode | null {
     if (guarded === 'sendReplacing') {
@@ -362,7 +379,10 @@ export class ProduceService implements Lifecycle {
     });
   }
 
-  /** A step-down, or a follower that falls silent, ends the wait of all sends with replication mode `all` together. */
+  /**
+   * Spreads the answers over several turns. A step-down, or a follower that falls silent, ends the wait of all sends
+   * with replication mode `all` at once.
+   */
   #failInSync(answer: () => void): void {
     this.#context.scheduler.spawn(oneStep(answer), { priority: 'apply', key: this });
   }

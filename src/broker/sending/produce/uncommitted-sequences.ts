@@ -20,15 +20,16 @@ interface Proposed {
  * Producer sequences of entries that the leader has proposed but not applied yet. In replication mode `leader` a send
  * is acknowledged before apply checks its sequence. So its batch must directly follow the applied batches and these.
  *
- * Sends in the other modes never ask. Their batches only wait in a list, and are checked if a later send does ask
- * before they are applied.
+ * Only sends in that mode call isLastNext(). The batches of other modes just wait in a list, and are checked if a later
+ * send calls it before they are applied.
  */
 export class UncommittedSequences {
   readonly #context: BrokerContext;
+  /** The proposed batches that isLastNext() has not looked at, oldest first. */
   readonly #unchecked = new Fifo<Proposed>();
   /**
-   * The last checked batch of each producer that was next, by queue key and producer id. A batch that apply rejects
-   * does not advance the sequence.
+   * The *tail* of a producer is its last checked batch that apply is going to accept; a rejected batch does not advance
+   * the sequence. By queue key and producer id. A tail goes when its batch is applied.
    */
   readonly #tails = new Map<number, Map<number, Proposed>>();
 

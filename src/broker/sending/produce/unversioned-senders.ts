@@ -1,11 +1,15 @@
 import { shownAddress } from '../../admin/access/identity.ts';
 import type { Session } from '../../requests/session.ts';
 
-/** Of a session and a topic. Further ones are not remembered. */
+/** The limit of remembered pairs of a session and a topic. Further pairs are ignored. */
 const MAX_PAIRS = 100_000;
 const MAX_NAMED = 20;
 
-/** The connected clients that have sent to a topic without a route version. A seal cannot stop their messages. */
+/**
+ * The connected clients that have sent to a topic without a route version: older clients, and those that choose their
+ * queues. A seal cannot stop their messages, which may then lose their order. So the answer to a seal names them for
+ * the operator (rescaling/seals/service.ts).
+ */
 export class UnversionedSenders {
   readonly #topicIds = new Map<Session, Set<number>>();
   #pairs = 0;
@@ -22,6 +26,7 @@ export class UnversionedSenders {
     this.#topicIds.delete(session);
   }
 
+  /** Describes some of the clients that have sent to this topic. */
   of(topicId: number): string[] {
     return [...this.#topicIds]
       .filter(([, topicIds]) => topicIds.has(topicId))

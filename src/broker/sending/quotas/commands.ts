@@ -7,6 +7,7 @@ export const QUOTA_COMMANDS = {
   quotaSet: command(60, LevelOf.quotas, {
     kind: field<Quota['kind']>(),
     name: text,
+    /** With a prefix as the name: each matching client has the whole quota. Otherwise they share it. */
     each: flag,
     bytesPerSecond: number,
     messagesPerSecond: number,

@@ -48,9 +48,11 @@ class Meter {
 const COMMAND_LINE = 'ledgermq-cli/';
 
 /**
- * Measures the use of quotas. This is only the replica's memory, so a new leader begins with full buckets. Rates are
- * enforced by the leader of each broker group, limits on connections by each broker. Without quotas, a send costs one
- * comparison.
+ * Enforces the quotas that operators have set (state.ts). The broker asks at each new connection, the produce service
+ * at each part of a send, and the topic service before it creates a topic.
+ *
+ * The use of quotas is only in the replica's memory, so a new leader begins with full buckets. Rates are enforced by
+ * the leader of each broker group, limits on connections by each broker. Without quotas, a send costs one comparison.
  */
 export class QuotaMeters implements Lifecycle {
   readonly #clock: Clock;
@@ -58,8 +60,11 @@ export class QuotaMeters implements Lifecycle {
   readonly #topics: Topics;
   /** Meters of connected sessions; null: no quota. */
   readonly #sessions = new Map<Session, Meter | null>();
+  /** By quota, and also by client id if the quota is for each. #trim() removes idle meters, and #refresh() all. */
   readonly #meters = new Map<string, Meter>();
+  /** How often each quota has refused something, for `quota list`. */
   readonly #refused = new Map<string, number>();
+  /** The version of the quotas for which the meters were made. */
   #version = -1;
 
   constructor(clock: Clock, quotas: Quotas, topics: Topics) {
@@ -68,7 +73,10 @@ export class QuotaMeters implements Lifecycle {
     this.#topics = topics;
   }
 
-  /** @returns false if its quota of connections is used up; then closed() is not called */
+  /**
+   * Counts a new connection. @returns false if the client's quota of connections is used up; then closed() is not
+   * called
+   */
   opened(session: Session): boolean {
     this.#refresh();
     const meter = this.#meterOf(session.clientId);
@@ -149,6 +157,7 @@ export class QuotaMeters implements Lifecycle {
     return quotaCause(quota, `${quota.topics} topics`);
   }
 
+  /** The quotas with their use, for `quota list`. */
   use(): QuotaUse[] {
     this.#refresh();
     if (this.#quotas.size === 0) return [];

@@ -49,8 +49,9 @@ export function namespaceOf(topic: string): string {
 }
 
 /**
- * The quotas that operators have set. They are replicated, so that every leader of the group enforces the same ones.
- * Their use is only in the leader's memory (quota-meters.ts).
+ * The quotas that operators have set with `ledgermq quota set`. A quota limits the send rate and the connections of
+ * clients, or the send rate and the topics of a namespace. Quotas are replicated, so that every leader of the group
+ * enforces the same ones. Their use is only in each replica's memory (quota-meters.ts).
  */
 export class Quotas implements StateTable, CommandHandler<typeof QUOTA_COMMANDS> {
   readonly name = 'quotas';

@@ -9,14 +9,17 @@ import { partOfSeries } from './state/reference-series.ts';
 const UNITS = 64;
 
 /**
- * Makes the references that deliver messages of a queue again. Each says where the bytes are, how often the message
- * failed, and where it was first. The caller sets the target queue. Use one object for one request: it keeps what it
- * has read for the next messages.
+ * Makes the references that deliver messages of a queue again, as retries or dead letters. Lists of jobs also use them
+ * to find a message's bytes. Each reference says where the bytes are, how often the message failed, and where it was
+ * first. The caller sets the target queue.
+ *
+ * Use one object for one request: it keeps what it has read for the next messages.
  */
 export class MessageReferences {
   readonly #queue: QueueState;
   readonly #reader: Reader;
   readonly #units = new UnitBatch(UNITS);
+  /** The number of units that the last read has put into #units. */
   #length = 0;
   #references: ReferenceRuns | null = null;
 
@@ -67,7 +70,10 @@ export class MessageReferences {
     return this.#references.read(unit).then((read) => this.#ofReference(unit, offset, count, read));
   }
 
-  /** @param reference placed the unit */
+  /**
+   * The reference for messages that were themselves placed by a reference. @param reference the one that placed the
+   * unit
+   */
   #ofReference(unit: number, offset: number, count: number, reference: DeliveryReference): DeliveryReference | null {
     const { topic, queueId } = this.#queue;
     if (!this.#reader.isRetained(reference)) {

@@ -6,14 +6,15 @@ export interface ReferenceSource {
 }
 
 /**
- * Reads the references of consecutive ConsumeQueue units. Messages that came due together have adjacent references, and
- * these take one read. A read never goes beyond the entry of its first reference: later entries may not be in this
- * replica's files yet.
+ * Reads the references at which consecutive units of a queue point, for pulls and for message-references.ts. Messages
+ * that came due together have adjacent references, a *run*, and these take one read. A read never goes beyond the entry
+ * of its first reference: later entries may not be in this replica's files yet.
  */
 export class ReferenceRuns {
   readonly #source: ReferenceSource;
   readonly #positionOf: (unit: number) => number | undefined;
   #firstUnit = 0;
+  /** The references of the last read, for the units from #firstUnit on. */
   #references: readonly DeliveryReference[] = [];
   /** By position of a batch: how many of the references point at it. Counted at the first use. */
   #counts: Map<number, number> | null = null;

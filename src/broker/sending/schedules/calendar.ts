@@ -6,16 +6,17 @@ import { CRON_OPTIONS, readCronPattern } from './cron-pattern.ts';
 
 /** Stands for a time that does not exist: no occurrence follows, or none was stored yet. */
 export const NEVER = 0;
-/** With `missed: 'all'`, older occurrences than these are dropped. */
+/** With `missed: 'all'`, at most so many missed occurrences are stored: the newest ones. */
 const MAX_MADE_UP = 1_000;
 /** With `missed: 'skip'`, an occurrence that is later than this is dropped. */
 const MAX_LATE_MS = 60_000;
 /**
- * The stored due time may come from a leader with other time zone data. Runs at one fixed time of day lie about a day
- * apart, so the search for the next one begins half a day later: other data can shift a run, but not repeat it.
+ * Occurrences at one fixed time of day lie about a day apart, so the search for the next one begins half a day after
+ * the last. The last due time may come from a leader with other time zone data. If that leader stored 08:00 and this
+ * one computes 09:00, a search from 08:00 would run the schedule twice on that day.
  */
 const HALF_DAY_MS = 12 * 3_600_000;
-/** An evaluation of a pattern costs as much as this many rows of other work. */
+/** What one evaluation of a cron pattern costs in the scheduler's budget, which counts rows of tables. */
 const EVALUATION_ROWS = 1_000;
 
 /** A series of times without a start or an end. */
@@ -24,7 +25,7 @@ export interface Recurrence {
   after(timeMs: number): number;
   /** @returns the last time before `timeMs`, or NEVER */
   before(timeMs: number): number;
-  /** Whether the series has one time of day. */
+  /** Whether all times of the series are at the same time of day. */
   readonly isDaily: boolean;
 }
 
@@ -105,7 +106,7 @@ export class Calendar {
 
 const invalid = (text: string): LedgerError => new LedgerError('BAD_REQUEST', text);
 
-/** @throws LedgerError BAD_REQUEST */
+/** The times of a cron pattern or of an interval. @throws LedgerError BAD_REQUEST */
 export function recurrenceOf({ cron, timeZone, everyMs, startAtMs = 0 }: ScheduleTiming): Recurrence {
   if (cron !== undefined && everyMs === undefined) return new CronRecurrence(cron, timeZone ?? 'UTC');
   if (cron !== undefined || everyMs === undefined) {

@@ -40,7 +40,11 @@ const ORDER = 'minute, hour, day of month, month and day of week, with an option
 const ZONE = /^((CRON_)?TZ=|([A-Z]{4,}|US|ETC)\/[A-Z]|UTC|GMT|(?!SAT|OCT)[A-Z]{2,3}T$|[+-]\d\d:?\d\d$)/;
 const NO_YEAR = 'a pattern has no year: limit the schedule with a start and an end';
 
-/** @returns the pattern in six fields @throws LedgerError BAD_REQUEST, which names the field */
+/**
+ * Checks the cron pattern of a schedule as a user has typed it, and normalises it for the library (calendar.ts).
+ * @returns the pattern in six fields
+ * @throws LedgerError BAD_REQUEST, which names the field
+ */
 export function readCronPattern(typed: string): string {
   const refused = (problem: string): LedgerError =>
     new LedgerError('BAD_REQUEST', `cron pattern ${JSON.stringify(typed)}: ${problem}`);

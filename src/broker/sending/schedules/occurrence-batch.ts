@@ -10,7 +10,9 @@ import type { TopicState } from '../../admin/topics/state/topics.ts';
 import type { ScheduleRow } from './state/schedules.ts';
 
 /**
- * An occurrence that is stored again after a restore from a backup has its former id, so consumers can recognise it.
+ * The message id of an occurrence or an extra run. It is computed, so the leader finds a schedule's last job without
+ * storing its id. And an occurrence that is stored again after a restore from a backup has its former id, so consumers
+ * can recognise it.
  */
 function idOf(topic: string, name: string, dueMs: number, extraRun: number): MessageId {
   const digest = hash('sha256', `${topic} ${name} ${dueMs} ${extraRun}`, 'buffer');
@@ -23,7 +25,10 @@ export function lastJobIds(topic: string, { name, lastDueMs, recentRuns }: Sched
   return jobs.map(({ dueMs, number }) => formatMessageId(idOf(topic, name, dueMs, number)));
 }
 
-/** Encodes the message of an occurrence as a batch without a sequence. */
+/**
+ * Encodes the message of an occurrence, which runner.ts proposes. The batch needs no producer sequence, because its
+ * guard drops a repetition (state/guard.ts).
+ */
 export function occurrenceBatch(topic: TopicState, template: MessageTemplate, occurrence: Occurrence): Uint8Array {
   const { bodyBase64, tag, keys, orderingKey, ttlMs, priority, keepResultIn, stateOnly } = template;
   const { name, dueMs, extraRun } = occurrence;
@@ -55,8 +60,9 @@ export function occurrenceBatch(topic: TopicState, template: MessageTemplate, oc
 }
 
 /**
- * All messages of a schedule go to one queue. With an ordering key it is the one that producers choose, if that is in
- * this broker group.
+ * The queue for the messages of a schedule, which all go to the same one. With an ordering key it is the queue that
+ * producers choose for that key, if that is in this broker group. A topic with priorities has one queue for each
+ * priority.
  */
 export function queueOf(
   topic: TopicState,

@@ -16,11 +16,12 @@ const CACHED_PATTERNS = 2_000;
 
 /**
  * What the leader knows about schedules beyond the replicated state: the time, their calendars, and what keeps them
- * from running.
+ * from running. The runner, the service and stuck.ts share it, so that a list shows what the runner acts on.
  */
 export class Outlook {
   readonly #context: BrokerContext;
   readonly #isFull: () => boolean;
+  /** Parsed cron patterns, or why they are invalid, by pattern and time zone. */
   readonly #patterns = new BoundedMap<string, Recurrence | LedgerError>(CACHED_PATTERNS);
 
   /** @param isFull whether sends are rejected because the disks are full */
@@ -38,6 +39,7 @@ export class Outlook {
   }
 
   /**
+   * @param json the `timing` of a schedule's row
    * @returns an error if this replica cannot evaluate the timing, for example because it does not know the time zone
    */
   calendarOf(json: string): Calendar | LedgerError {
@@ -60,7 +62,7 @@ export class Outlook {
   }
 
   overdueMs(row: ScheduleRow, nowMs: number): number {
-    // A move that was interrupted must show, too.
+    // A schedule that is stopped for a move counts as running here, so that an interrupted move shows as overdue.
     return isRunning({ ...row, isMoving: false }) ? Math.max(0, nowMs - row.nextDueMs) : 0;
   }
 

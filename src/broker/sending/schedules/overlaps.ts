@@ -2,10 +2,13 @@ import type { TopicState } from '../../admin/topics/state/topics.ts';
 import { lastJobIds } from './occurrence-batch.ts';
 import { hasRunToStore, lastStoredMs, type ScheduleRow } from './state/schedules.ts';
 
-/** Whether the group will certainly not get the message again by itself. */
+/** Whether a job has ended in a consumer group, so that the group will certainly not get it again by itself. */
 export type HasEnded = (topic: TopicState, id: string, group: string) => Promise<boolean>;
 
-/** @returns the id of the schedule's oldest last job that the group has not ended; null if it has ended all */
+/**
+ * The *last jobs* of a schedule are its last occurrence and the extra runs since then.
+ * @returns the id of the oldest of them that the group has not ended; null if it has ended all
+ */
 export async function unfinishedJobOf(
   hasEnded: HasEnded,
   topic: TopicState,
@@ -18,17 +21,21 @@ export async function unfinishedJobOf(
   return null;
 }
 
-/** Further schedules wait for a later round. */
+/** Lookups that run at a time. Further schedules wait for a later round of the runner. */
 const MAX_LOOKING = 64;
 
 /**
- * Finds out for the runner whether the last occurrence of a schedule, or an extra run since then, is unfinished. That
- * reads the log, so a later round gets the answer.
+ * Serves `skipIfUnfinishedIn`, by which a schedule skips its occurrences while its last job is unfinished. It finds out
+ * for the runner whether the last occurrence, or an extra run since then, is unfinished. That reads the log, so a later
+ * round gets the answer.
  */
 export class Overlaps {
   readonly #hasEnded: HasEnded;
   readonly #onAnswer: () => void;
-  /** null: it is being looked up. Each stored or skipped occurrence replaces its row. */
+  /**
+   * The answers that the runner has not fetched; null: the lookup is running. Each stored or skipped occurrence
+   * replaces the schedule's row, so no answer outlives the occurrence for which it was asked.
+   */
   #isUnfinished = new WeakMap<ScheduleRow, boolean | null>();
   #looking = 0;
 
@@ -37,7 +44,10 @@ export class Overlaps {
     this.#onAnswer = onAnswer;
   }
 
-  /** Each answer is given once, so that it is never old. @returns null until it is known */
+  /**
+   * Starts a lookup, or returns its answer. Each answer is given once: a job may end, so the next call asks again.
+   * @returns null until the answer is known
+   */
   isUnfinished(topic: TopicState, row: ScheduleRow, group: string): boolean | null {
     // The extra run goes first, and the next round looks it up.
     if (hasRunToStore(row)) return null;

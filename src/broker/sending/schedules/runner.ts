@@ -22,7 +22,9 @@ const ROUND_BYTES = 2 * 1024 * 1024;
 const ROUND_SKIPS = 200;
 /** Each round reads all rows, so rounds that have no backlog keep this distance. */
 const MIN_SLEEP_MS = 10;
-/** Clocks can jump, and an obstacle can end without an entry. */
+/**
+ * The runner looks at least this often: clocks can jump, and an obstacle such as full disks can end without an entry.
+ */
 const MAX_SLEEP_MS = 1_000;
 /** Wait after the log has refused an entry. */
 const RETRY_MS = 100;
@@ -44,8 +46,8 @@ const hasRoom = ({ entries, sizeBytes, skips, isRefused }: Round): boolean =>
  * and wait until these are applied. So it remembers nothing about single schedules, and a new leader continues from the
  * state alone.
  *
- * A row may change while its messages are on their way. The guard drops them then, and the next round reads the new
- * row.
+ * A row may change while its messages are on their way. The guard (state/guard.ts) drops them then, and the next round
+ * reads the new row. The guard also drops an occurrence that two leaders have proposed, so each is stored once.
  */
 export class ScheduleRunner implements Lifecycle, Deadline {
   readonly #context: BrokerContext;
@@ -53,8 +55,9 @@ export class ScheduleRunner implements Lifecycle, Deadline {
   readonly #outlook: Outlook;
   readonly #overlaps: Overlaps;
   #isInRound = false;
-  /** Of the last round: its last batch, and its skips, as long as they are not applied. */
+  /** The index of the last round's last batch, until that is applied; else 0. */
   #awaitedIndex = 0;
+  /** The number of the last round's skips that are not applied yet. */
   #awaitedSkips = 0;
   /** Schedules.changes when the last round began. */
   #seenChanges = 0;
@@ -145,6 +148,7 @@ export class ScheduleRunner implements Lifecycle, Deadline {
     this.afterApply();
   }
 
+  /** Proposes the due occurrences and the extra runs of one schedule, unless its topic cannot take them now. */
   *#serve(row: ScheduleRow, round: Round): Task {
     const { metrics, replica, scheduler, state } = this.#context;
     const topic = state.topics.withId(row.topicId);
@@ -157,7 +161,7 @@ export class ScheduleRunner implements Lifecycle, Deadline {
     const due = yield* this.#dueOccurrences(topic, row, nowMs, round);
 
     for (const occurrence of [...due, ...extraRuns(row, nowMs)]) {
-      // The keys may have begun to move during a pause.
+      // While this task has yielded, the topic's keys may have begun to move, so `queueId` may be wrong.
       if (topic.version !== version || waitsForKey(state, topic, row)) return;
 
       const batch = occurrenceBatch(topic, template, occurrence);
@@ -178,7 +182,10 @@ export class ScheduleRunner implements Lifecycle, Deadline {
     }
   }
 
-  /** Proposes a skip if the policy drops all that are due, or the last one is unfinished. */
+  /**
+   * The occurrences to store now, oldest first. If the policy for missed occurrences drops all, or the schedule's last
+   * job is unfinished, it proposes a `scheduleSkip` instead.
+   */
   *#dueOccurrences(topic: TopicState, row: ScheduleRow, nowMs: number, round: Round): Task<Occurrence[]> {
     const { topicId, name, revision, lastDueMs } = row;
     if (!isRunning(row) || row.nextDueMs > nowMs) return [];
@@ -191,7 +198,7 @@ export class ScheduleRunner implements Lifecycle, Deadline {
     if (isUnfinished === null) return [];
 
     const { duesMs: allMs, nextDueMs } = yield* calendar.due(row.nextDueMs, nowMs, this.#context.scheduler);
-    // A change of the timing may have raced with an occurrence while the clocks went back.
+    // After a change of the timing, while the clocks went back, due times may lie before the last stored occurrence.
     const laterMs = allMs.filter((dueMs) => dueMs > lastDueMs);
     // With `skipIfUnfinishedIn`, only the latest is stored: several missed occurrences would overlap each other.
     const candidatesMs = group === undefined ? laterMs : laterMs.slice(-1);
@@ -226,6 +233,7 @@ export class ScheduleRunner implements Lifecycle, Deadline {
   }
 }
 
+/** The runs that users have asked for outside the calendar (`schedule run`), and that are not stored yet. */
 function extraRuns({ name, revision, lastDueMs, runsAsked, runsStored }: ScheduleRow, nowMs: number): Occurrence[] {
   const run = { name, revision, dueMs: nowMs, previousDueMs: lastDueMs, nextDueMs: NEVER };
   return Array.from({ length: runsAsked - runsStored }, (_, i) => ({ ...run, extraRun: runsStored + 1 + i }));

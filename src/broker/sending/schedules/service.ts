@@ -35,8 +35,8 @@ const PART_ROWS = 500;
 const PART_BYTES = 256 * 1024;
 const UPCOMING_TIMES = 5;
 /**
- * Far behind the latest start of a schedule. A calendar throws for a number that is no date, and its row could then not
- * be listed.
+ * The latest due time that a moved schedule may bring, far beyond any real one. A calendar throws for a number that is
+ * no date, and the schedule could then not be listed.
  */
 const MAX_MOVED_DUE_MS = Date.UTC(4000, 0, 1) - 1;
 
@@ -56,7 +56,11 @@ export interface ScheduleSummary {
   readonly longestOverdueMs: number;
 }
 
-/** Handles requests about schedules. ScheduleRunner stores their messages. */
+/**
+ * Handles the requests that set, pause, resume, run, remove and list schedules. Each change is a command, which
+ * state/schedules.ts applies. The leader computes the next due time for it, because apply must not use a calendar.
+ * runner.ts stores the messages of the schedules.
+ */
 export class ScheduleService {
   readonly #context: BrokerContext;
   readonly #outlook: Outlook;
@@ -68,6 +72,7 @@ export class ScheduleService {
     this.#stuck = stuck;
   }
 
+  /** Creates or changes a schedule. With `moved`, it takes one over from another broker group, with its progress. */
   set(request: RequestBody<'scheduleSet'>, session: Session): Answer<'scheduleSet'> {
     const { name, moved, topicVersion } = request;
     // The schema gives the fields a fixed order, so equal definitions have equal texts.
@@ -110,7 +115,12 @@ export class ScheduleService {
     });
   }
 
-  /** A worker may set the definition that a schedule has. @throws LedgerError NO_PERMISSION, NOT_READY */
+  /**
+   * Workers set their schedules at each start, often without the permission to change them. Such a request succeeds if
+   * the schedule already has this definition.
+   * @returns false if the request is to succeed without a command
+   * @throws LedgerError NO_PERMISSION, NOT_READY
+   */
   #mayChange(
     session: Session,
     request: RequestBody<'scheduleSet'>,
@@ -132,6 +142,7 @@ export class ScheduleService {
     });
   }
 
+  /** Asks for an *extra run*: one message now, outside the calendar. */
   run(request: Named): Answer<'scheduleRun'> {
     return this.#change('scheduleRun', request, (topic) => {
       this.#checkNoStep();
@@ -142,6 +153,7 @@ export class ScheduleService {
     });
   }
 
+  /** Pauses a schedule, or stops it for its move to another broker group. */
   halt(type: 'schedulePause' | 'scheduleStop', request: Named): Answer<typeof type> {
     return this.#change(type, request, ({ id }) => ({ type, topicId: id, name: request.name }));
   }
@@ -163,7 +175,10 @@ export class ScheduleService {
     return calendar;
   }
 
-  /** After a step of log time, occurrences from before the request would count as missed, and a run as late. */
+  /**
+   * Refuses a request while log time is about to jump forwards (../delay/clock-wait.ts). After the jump, occurrences
+   * from before the request would count as missed, and an extra run as late.
+   */
   #checkNoStep(): void {
     const error = pendingStepError(this.#context);
     if (error !== null) throw error;
@@ -219,13 +234,17 @@ export class ScheduleService {
     return { schedules, hasMore: false };
   }
 
-  /** @throws LedgerError NOT_READY until the record has arrived, which gossip brings at the latest */
+  /**
+   * A client may know a newer record of the topic than this broker group, whose answer could then be outdated.
+   * @throws LedgerError NOT_READY until that record has arrived, which gossip brings at the latest
+   */
   #checkVersion({ topic, topicVersion = 0 }: RequestBody<'scheduleList'>): void {
     const { brokerName, topics } = this.#context.state;
     if (topicVersion <= (topics.named(topic)?.version ?? topicVersion)) return;
     throw new LedgerError('NOT_READY', `broker group ${brokerName} has missed a change of topic ${topic}; try again`);
   }
 
+  /** One page of the list, in the order of topic and name. */
   *#part(
     session: Session,
     wanted: RequestBody<'scheduleList'>,
@@ -281,6 +300,7 @@ export class ScheduleService {
     };
   }
 
+  /** The problem to show while a hold stops the schedule, because its ordering key has moved; else null. */
   #holdText(topic: TopicState, row: ScheduleRow): string | null {
     const { state } = this.#context;
     const home = awaitedHomeOf(state, topic, row);

@@ -9,7 +9,10 @@ import { isRunning, lastStoredMs, type ScheduleRow } from './state/schedules.ts'
 
 /** Fewer skipped occurrences in a row are what `skipIfUnfinished` is for. */
 const MANY_SKIPS = 3;
-/** Longer than the lull that a trouble survives, so that the skips for one job and for the next do not add up. */
+/**
+ * A schedule counts as stuck only after this time. The health check keeps a finding through a short lull, so with less,
+ * the skips for one job and for the next would look like one long trouble.
+ */
 const MIN_AGE_MS = 45_000;
 
 interface Stuck {
@@ -22,18 +25,22 @@ interface Stuck {
 const keyOf = ({ topicId, name, lastDueMs }: ScheduleRow): string => `${topicId} ${name} ${lastDueMs}`;
 
 /**
- * Finds the schedules that keep skipping because one job does not end. Replicated state shows that, so a new leader
- * finds the same.
+ * Finds the schedules with `skipIfUnfinishedIn` that keep skipping because one job does not end. The health check of
+ * job queues calls search() regularly (jobs/health/watch.ts), and the list of schedules shows the result as a problem.
+ * Replicated state shows the skips, so a new leader finds the same schedules.
  */
 export class StuckSchedules {
   readonly #context: BrokerContext;
   readonly #outlook: Outlook;
   readonly #hasEnded: HasEnded;
-  /** These need no second look. Each stored or skipped occurrence replaces its row. */
+  /**
+   * Rows that were found not to be stuck. Each stored or skipped occurrence replaces its row, which is then checked
+   * again.
+   */
   readonly #sound = new WeakSet<ScheduleRow>();
-  /** The group that has not finished the job, by keyOf(). */
+  /** For each stuck schedule of the last search, by keyOf(): the consumer group that has not finished the job. */
   #groups: ReadonlyMap<string, string> = new Map();
-  /** The oldest of the last reports of progress of those jobs, by queueKeyOf(). */
+  /** For each job queue with such jobs, by queueKeyOf(): since when one of them has reported no progress. */
   #progressMs: ReadonlyMap<string, number> = new Map();
 
   constructor(context: BrokerContext, outlook: Outlook, hasEnded: HasEnded) {
@@ -42,7 +49,10 @@ export class StuckSchedules {
     this.#hasEnded = hasEnded;
   }
 
-  /** undefined: no job of this queue holds up a schedule. */
+  /**
+   * The oldest of the last reports of progress by the jobs that hold up a schedule, in monotonic time.
+   * @returns undefined if no job of this job queue holds up a schedule
+   */
   progressMsIn(topicId: number, group: string): number | undefined {
     return this.#progressMs.get(queueKeyOf(topicId, group));
   }
@@ -72,6 +82,7 @@ export class StuckSchedules {
     this.#watchProgress(stuck);
   }
 
+  /** Watches these jobs' reports of progress, by which the health check tells a long job from one that hangs. */
   #watchProgress(stuck: readonly Stuck[]): void {
     const { observations, state } = this.#context;
     const { attempts } = observations;

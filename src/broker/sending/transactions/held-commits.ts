@@ -11,8 +11,11 @@ import type { Waitlist } from './state/waitlists.ts';
 const RETRY_MS = 100;
 
 /**
- * Places held messages (`state/waitlists.ts`) when it is their turn, at the leader. The units of a queue are in log
- * order, so the reference of the first commit cannot be used later. The commit is proposed again, with a new one.
+ * Places held messages (`state/waitlists.ts`) when it is their turn, at the leader. A *held message* is committed, but
+ * waits for an earlier transaction of its ordering key.
+ *
+ * The units of a queue are in log order, so the reference of the first commit cannot be used later. The commit is
+ * proposed again, with a new reference.
  */
 export class HeldCommits {
   readonly #context: BrokerContext;
@@ -35,8 +38,8 @@ export class HeldCommits {
   }
 
   /**
-   * Calls `answer` once: when the transaction has ended, or after `waitMs`. A further wait for the same transaction
-   * ends this one, which bounds their number.
+   * Lets a producer wait until its held message is in its queue. Calls `answer` once: when the transaction has ended,
+   * or after `waitMs`. A further wait for the same transaction ends this one, which bounds their number.
    */
   wait({ transaction }: HalfMessage, waitMs: number, answer: () => void): void {
     const waiting: Deadline = {
@@ -52,13 +55,13 @@ export class HeldCommits {
     this.#context.deadlines.set(waiting, waitMs);
   }
 
-  /** Called at apply, so the answer is left to the deadline. */
+  /** A held message has left its waitlist. This runs within apply, so it only makes the waiting request due. */
   ended({ transaction }: HalfMessage): void {
     const waiting = this.#waiting.get(transaction);
     if (waiting !== undefined) this.#context.deadlines.set(waiting, 0);
   }
 
-  /** One entry is in flight at a time. */
+  /** Proposes the commits of the held messages whose turn has come. One entry is in flight at a time. */
   propose(): void {
     if (this.#due.size === 0 || this.#isProposing || this.#retry.slot >= 0) return;
     const { halves, waitlists } = this.#takeTurns();
@@ -102,7 +105,7 @@ export class HeldCommits {
       this.#due.delete(waitlist);
       waitlists.push(waitlist);
       for (const half of waitlist.halves) {
-        // The waitlist of a deleted topic keeps its messages.
+        // The waitlist of a deleted topic still lists its messages, although the table has dropped them.
         const hasTurn = half.isHeld === true && halfMessages.get(half.transaction) === half;
         if (!hasTurn || halves.push(half) === MAX_OUTCOMES) break;
       }

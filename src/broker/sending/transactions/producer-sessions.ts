@@ -5,19 +5,25 @@ import type { Clock } from '../../../io/clock.ts';
 import type { Scheduler } from '../../../io/scheduler.ts';
 import type { Session } from '../../requests/session.ts';
 
+/** One connection in one producer group. */
 interface Member {
   readonly group: string;
   readonly session: Session;
   /** The user, or without a login the host. */
   readonly owner: string;
+  /** When its last heartbeat arrived, in monotonic time. */
   heardMs: number;
+  /** The producer finds every outcome sooner or later, so its answer `unknown` leads to no early rollback. */
   waitForOutcome: boolean;
 }
 
 /**
- * Connections over which producer groups can be asked for outcomes. This is only the leader's memory; a new leader
- * learns them from the next heartbeats. There are at most `maxMembers`: further connections are not asked. A user, or a
- * host without a login, that has more than half of them cannot use the last tenth.
+ * The connections over which the leader can ask producer groups for the outcomes of transactions
+ * (transaction-checks.ts). They are only in the leader's memory; a new leader learns them from the next heartbeats. A
+ * member goes when it leaves, disconnects, or stays silent.
+ *
+ * There are at most `maxMembers`: further connections are not asked. A user, or a host without a login, that has more
+ * than half of them cannot use the last tenth.
  */
 export class ProducerSessions {
   readonly #clock: Clock;
@@ -45,7 +51,7 @@ export class ProducerSessions {
     return this.#members.size;
   }
 
-  /** @returns false if there are too many members */
+  /** Records a heartbeat. @returns false if the member is new, and there are too many */
   heard(group: string, session: Session, waitForOutcome = false): boolean {
     if (session.closed) return true;
     const heardMs = this.#clock.monotonicMs();
@@ -72,8 +78,9 @@ export class ProducerSessions {
   }
 
   /**
-   * Silent members that the sweep has not reached must not keep a live one out. This drops a tenth of the limit at
-   * most.
+   * Removes silent members until the owner has room: those that the sweep has not reached must not keep a live one out.
+   * This drops a tenth of the limit at most.
+   * @returns false if there is still no room
    */
   #freeCapacity(owner: string): boolean {
     const silent = this.#silent();

@@ -25,7 +25,23 @@ import { referenceOfCommit, type TransactionsListener } from './state/transactio
 import type { Waitlist } from './state/waitlists.ts';
 import { TransactionChecks } from './transaction-checks.ts';
 
-/** Handles requests of clients and operators about transactions. Outcomes are decided at apply, in transactions.ts. */
+/**
+ * # Transactions
+ *
+ * A producer sends a message that consumers must see only if the producer's own database transaction commits.
+ *
+ *  1. The producer sends a *half message*. It is stored, but enters no queue (`state/transactions.ts`). Its log
+ *     position is the number of the transaction.
+ *  2. The producer reports the outcome. For a commit, the leader logs a reference that places the message in its queue.
+ *     The first outcome in the log counts.
+ *  3. If no outcome arrives, the leader *checks*: it asks a member of the producer group (`transaction-checks.ts`). If
+ *     the producers do not know the outcome at the last check, the transaction is rolled back.
+ *
+ * Transactions of one ordering key can keep the order of their database commits (`state/waitlists.ts`).
+ *
+ * This class handles the requests of producers and operators, and passes the events of apply on to the leader's checks
+ * and held commits.
+ */
 export class TransactionService implements TransactionsListener, Lifecycle {
   readonly #context: BrokerContext;
   readonly #ends: GatheredCommands;
@@ -45,6 +61,7 @@ export class TransactionService implements TransactionsListener, Lifecycle {
     state.transactions.listen(this);
   }
 
+  /** Reports the outcome of one transaction: from its producer, in answer to a check, or from an operator. */
   end(session: Session, requestId: number, request: RequestBody<'transactionEnd'>): void {
     const { transaction, messageId, producerGroup, outcome, source, waitMs } = request;
     const refusal = this.#context.leadership.refusal();
@@ -151,10 +168,11 @@ export class TransactionService implements TransactionsListener, Lifecycle {
     else this.#ends.propose(command, done, references, { key: null });
   }
 
+  /** Appends a transaction to the waitlist of its ordering key, and names the transactions that it may have to pass. */
   join(request: TransactionRef, session: Session): Answer<'transactionJoin'> {
     const { halfMessages, waitlists } = this.#context.state.transactions;
     const half = this.#ownOpen(session, 'transactionJoin', request);
-    // Also below the level of the command, where no message has a hash.
+    // Nothing to join: the transaction has ended, or has no key. Below the command's feature level, none has a key.
     if (half?.keyHash === undefined) return {};
     if (half.isWaitlisted !== true) this.#checkRoomInWaitlist(half);
 
@@ -165,6 +183,7 @@ export class TransactionService implements TransactionsListener, Lifecycle {
     );
   }
 
+  /** Corrects a waitlist: in the database, one transaction has committed before others that joined earlier. */
   pass(request: RequestBody<'transactionPass'>, session: Session): Answer<'transactionPass'> {
     const { transaction, passing, passed } = request;
     if (this.#ownOpen(session, 'transactionPass', request)?.isWaitlisted !== true) return {};
@@ -183,7 +202,8 @@ export class TransactionService implements TransactionsListener, Lifecycle {
   }
 
   /**
-   * Held messages are half messages, so stuck keys could use up those of their producer group.
+   * Limits the messages that wait behind an undecided transaction. Held messages are half messages, so one stuck key
+   * could otherwise use up the room of its whole producer group.
    * @throws LedgerError TOO_MANY
    */
   #checkRoomInWaitlist(half: HalfMessage): void {
@@ -227,6 +247,7 @@ export class TransactionService implements TransactionsListener, Lifecycle {
     this.#context.metrics.event('transaction ended by hand', fields);
   }
 
+  /** A producer offers its connection for the checks of its group, or withdraws it with `leave`. */
   heartbeat(
     { group, leave = false, waitForOutcome }: RequestBody<'producerHeartbeat'>,
     session: Session,
@@ -336,7 +357,7 @@ export class TransactionService implements TransactionsListener, Lifecycle {
     if (this.#context.leadership.ready) this.#held.changed(waitlist);
   }
 
-  /** They are not counted: the metrics of a topic are deleted with it. */
+  /** Their topic was deleted. They are not counted as ended, because the metrics of a topic are deleted with it. */
   onHalfMessagesGone(halfMessages: readonly HalfMessage[]): void {
     if (this.#context.leadership.ready) this.#checks.allEnded(halfMessages);
   }

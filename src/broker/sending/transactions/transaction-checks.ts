@@ -39,9 +39,9 @@ class HalfDeadline implements Deadline {
 }
 
 /**
- * Asks producer groups for missing outcomes, at the leader. The number and the times of checks are replicated, so a new
- * leader makes its schedule from the state. If there is no member to ask, or the member disconnects without an answer,
- * the next one that is available is asked.
+ * Asks producer groups for missing outcomes, at the leader. Such a question is a *check*. The number and the times of
+ * checks are replicated, so a new leader makes its schedule from the state. If there is no member to ask, or the member
+ * disconnects without an answer, the next one that is available is asked.
  *
  * A check counts when its entry is applied, and the last one leads to a rollback. That must not hit committed work
  * whose producers are down, or cannot reach their database. So the leader repeats the latest check without an entry,
@@ -58,15 +58,20 @@ export class TransactionChecks {
    * of their own.
    */
   #recent: number[] = [];
-  /** Set for the earliest check among them. */
+  /** Set for the earliest check among the transactions in #recent. */
   readonly #recentDeadline = new HalfDeadline(-1, () => this.#scheduleRecent());
+  /** The transactions whose deadlines have fired in this turn. */
   #due: number[] = [];
   /** By transaction: the connection that was asked last and has not answered. */
   readonly #asked = new Map<number, Session>();
+  /** The reverse of #asked, to ask another member when a connection closes. */
   readonly #askedOf = new Map<Session, Set<number>>();
   /** By producer group: transactions whose checks found no member. */
   readonly #unheard = new Map<string, Set<number>>();
-  /** Transactions whose latest check was answered with `unknown`. A new leader repeats that check. */
+  /**
+   * Transactions whose latest check was answered with `unknown`, so that their next check counts. A new leader does not
+   * know these answers, and repeats the latest check.
+   */
   readonly #unknown = new Set<number>();
 
   constructor(context: BrokerContext, commands: PendingCommands, sessions: ProducerSessions) {
@@ -237,7 +242,9 @@ export class TransactionChecks {
   }
 
   /**
-   * The first check always counts: it is what makes the transaction a finding on any leader.
+   * Whether to repeat the latest check without counting it. That is so if no member has answered it with `unknown`, and
+   * for TRANSACTION_WAIT_MS also if a member has `waitForOutcome`. The first check always counts: the replicated count
+   * is how any leader knows that it must report the transaction to operators.
    * @param waiting results of waitsForOutcomes() in this turn, by topic and producer group; it passes over all members
    */
   #isAwaited(half: HalfMessage, waiting: Map<string, boolean>): boolean {
@@ -257,7 +264,10 @@ export class TransactionChecks {
     this.#ask(half.transaction);
   }
 
-  /** Any user can join a producer group. A check has the message, so only some members may get it. */
+  /**
+   * Any user can join a producer group. The member that gets a check reads the message, so it needs the permission to
+   * read the topic's unsent messages.
+   */
   #mayAnswer(topicId: number): (member: Session) => boolean {
     const { state, access } = this.#context;
     const topic = state.topics.withId(topicId)?.name ?? '';
@@ -274,6 +284,7 @@ export class TransactionChecks {
     });
   }
 
+  /** Rolls back transactions that have had all their checks, and keeps their messages in a topic for operators. */
   #expire(halfMessages: readonly HalfMessage[]): void {
     const topic = this.#context.state.topics.named(DISCARDED_HALF_MESSAGES_TOPIC);
     assert(topic !== undefined, 'made with the first half message');
@@ -310,6 +321,7 @@ export class TransactionChecks {
     if (half !== undefined && this.#deadlines.has(transaction)) this.#schedule(half, applied ? 0 : RETRY_MS);
   }
 
+  /** Pushes a check to the next member of the producer group. If there is none, the check waits for a heartbeat. */
   #ask(transaction: number): void {
     const half = this.#undecided(transaction);
     if (half === undefined) return;

@@ -31,6 +31,7 @@ const REMOVED_PER_ENTRY = 2 * MAX_DEDUP_BATCH_MESSAGES;
 
 interface TopicKeys {
   readonly table: KeyTable;
+  /** The number of messages that were dropped because their key was taken. Operators see it. */
   duplicates: number;
 }
 
@@ -40,6 +41,7 @@ export interface KeyHolder {
   readonly untilMs: number;
 }
 
+/** Knows the duplicates that the leader has found in the former homes of a moved topic (../unique-sends.ts). */
 export interface KeysElsewhere {
   /** The id of the message that has the key of message `i` in another broker group. */
   holderOf(batch: Uint8Array, i: number): string | undefined;
@@ -158,7 +160,7 @@ export class DedupKeys implements LargeStateTable, BatchGuard, CommandHandler<ty
     return { msgId: holderOf(table, row), untilMs: table.untilMs(row) };
   }
 
-  /** Like find(), in the form that a release needs. */
+  /** Like find(), in the form that the command `dedupRelease` needs. */
   taken(topicId: number, key: Uint8Array, nowMs: number): TakenKey | null {
     const table = this.#topics.get(topicId)?.table;
     const digest = digestOf(key);
@@ -202,7 +204,7 @@ export class DedupKeys implements LargeStateTable, BatchGuard, CommandHandler<ty
     return { error: 0, results: [before - this.#size] };
   }
 
-  /** @returns null if the topic never had a key */
+  /** How full the topic's share of the table is, for operators. @returns null if the topic never had a key */
   use(topicId: number, nowMs: number): DedupUse | null {
     const keys = this.#topics.get(topicId);
     if (keys === undefined) return null;

@@ -8,7 +8,7 @@ import { batchIdHigh, batchIdLow } from '../../../../protocol/record-batch.ts';
 export const DIGEST_WORDS = 4;
 export const ID_BYTES = 16;
 
-/** Writes the first 128 bits of the key's SHA-256. A text as the result costs less than a buffer. */
+/** Writes the first 128 bits of the key's SHA-256. hash() returns a string here, which costs less than a buffer. */
 export function digestOf(key: Uint8Array, into: Uint32Array = new Uint32Array(DIGEST_WORDS)): Uint32Array {
   const text = hash('sha256', key, 'binary');
   for (let word = 0, at = 0; word < DIGEST_WORDS; word++, at += 4)

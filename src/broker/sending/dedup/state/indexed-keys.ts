@@ -1,5 +1,6 @@
 /**
- * The tables forget a key when it is free, so apply also writes it to the key index, where ../newest-jobs.ts finds it.
+ * Apply writes each deduplication key to the key index, so that ../newest-jobs.ts can find the last job of a key. The
+ * tables of keys cannot tell that, because they forget a key when it is free.
  *
  * An index entry says: at this position of the log, no newer job had taken the key. Retention deletes the log from its
  * start, so the last entry that is left is never that of an outdated job.
@@ -28,6 +29,7 @@ interface Sources {
   readonly jobKeys: JobKeys;
 }
 
+/** A deduplication key with the range in which it is unique: one consumer group, or the whole topic. */
 export interface ScopedKey {
   readonly key: Uint8Array;
   /** The group in which the key follows its job; null: it has a window, and holds for the whole topic. */
@@ -35,7 +37,8 @@ export interface ScopedKey {
 }
 
 /**
- * The same index has the `keys` of messages. Those have no spaces, so a seed with a space keeps the two kinds apart.
+ * The same index has the business keys (`keys`) of messages. Those have no spaces, so a seed with a space keeps the two
+ * kinds apart.
  */
 const seedOf = (group: string): number => keyHash(`dedup ${group}`);
 const WINDOW_SEED = seedOf('');
@@ -71,8 +74,9 @@ function isRetryWithFreeKey(state: Sources, { body, topicId, logTimeMs }: Applie
 }
 
 /**
- * The hashes to index for a batch. A copy that retention has made names the newest job only if its job has the key now.
- * @param guard which has admitted the batch; null for such a copy
+ * The hashes under which apply indexes the deduplication keys of a batch. When retention relocates a batch, the copy
+ * lies behind newer jobs in the log. So the copy is indexed as the key's newest job only if its job still has the key.
+ * @param guard the guard that has admitted the batch; null for a relocated copy
  */
 export function dedupHashesOf(state: Sources, entry: AppliedEntry, guard: BatchGuard | null): number[] {
   const { body, topicId, logTimeMs } = entry;

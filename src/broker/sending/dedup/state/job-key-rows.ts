@@ -16,7 +16,7 @@ const Float = { untilMs: 4, expiresAtMs: 5, place: 6 } as const;
 const TOPIC_WORD = 14;
 const QUEUE_HALF = 30;
 const Byte = { slot: 62, messageIndex: 63 } as const;
-/** The message index of a job that is in its queue. */
+/** Stored in place of the message index once the job is in its queue. */
 const PLACED = 0xff;
 
 const FIRST_CAPACITY = 16;
@@ -91,8 +91,8 @@ class Chains {
 }
 
 /**
- * The rows of job keys, outside the heap. A row is found by its key and, while its job is delayed, by the position of
- * its batch.
+ * The storage of job-keys.ts: one row for each job with a key, outside the JavaScript heap. A row is found by its key
+ * and, while its job is delayed, by the position of its batch.
  *
  * Rows are numbered from 0 without gaps: the last one takes the place of a removed one. The sweep picks rows by number,
  * so their order is part of the state.
@@ -139,7 +139,7 @@ export class JobKeyRows {
     return rows;
   }
 
-  /** It passes over the rows of all topics. */
+  /** The rows of a topic. This is slow: it passes over the rows of all topics. */
   ofTopic(topicId: number): number[] {
     const rows: number[] = [];
     for (let row = 0; row < this.#size; row++)
@@ -193,7 +193,10 @@ export class JobKeyRows {
     this.#countDelayed(row, 1);
   }
 
-  /** Gives the row of a delayed job another place. @param messageIndex as in JobKeyRow */
+  /**
+   * Updates the row of a delayed job that has entered its queue, or whose batch was relocated.
+   * @param messageIndex null: `place` is an offset; else `place` is the position of a delayed batch
+   */
   move(row: number, place: number, messageIndex: number | null): void {
     this.#byPosition.unlink(this.#placeOf(row), row);
     if (messageIndex === null) this.#countDelayed(row, -1);
@@ -201,7 +204,7 @@ export class JobKeyRows {
     if (messageIndex !== null) this.#byPosition.link(place, row);
   }
 
-  /** It changes the number of the last row. */
+  /** Removes a row. The last row gets its number, so row numbers that the caller has kept become invalid. */
   remove(row: number): void {
     const last = --this.#size;
     this.#countDelayed(row, -1);
@@ -216,7 +219,7 @@ export class JobKeyRows {
       this.#resize(this.#bytes, 2 * Math.max(last, 1_024));
   }
 
-  /** The table must not change between the steps. */
+  /** The rows for a snapshot. The table must not change between the steps. */
   *copy(budget: Budget): Task<Uint8Array> {
     const copy = new Uint8Array(this.#size * ROW_BYTES);
     for (let at = 0; at < copy.length; at += ROWS_PER_COPY * ROW_BYTES) {

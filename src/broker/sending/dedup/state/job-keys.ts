@@ -2,8 +2,9 @@
  * # Keys that follow their job
  *
  * A message with `dedupUntil` is dropped while the last job with its topic, consumer group and key has not finished, or
- * has not started. The key's row has the place of that job, and apply compares it with what the group has done
- * (job-progress.ts). So a reused key costs no read and no further entry, and acknowledgements know nothing of keys.
+ * has not started. The key's row has the place of that job: its offset, or its delayed batch. Apply compares that with
+ * what the group has done (job-progress.ts). So a reused key costs no read and no further entry, and acknowledgements
+ * know nothing of keys.
  *
  * - A delayed job has no offset yet. Its row names its batch, and is updated when that is placed, moved within the log,
  *   or cancelled.
@@ -79,6 +80,7 @@ interface TopicKeys {
    */
   readonly groups: { name: string; rows: number }[];
   size: number;
+  /** The number of messages that were dropped because their key was taken. Operators see it. */
   duplicates: number;
 }
 type PackedTopic = readonly [topicId: number, duplicates: number, ...groups: (readonly [name: string, rows: number])[]];
@@ -108,8 +110,8 @@ const isTaken = (progress: Progress, until: DedupUntil): boolean =>
   progress === 'pending' || (progress === 'started' && until === 'finished');
 
 /**
- * The table of these keys, and the guard of their batches. As with other keys (dedup-keys.ts), a batch takes all its
- * keys or none.
+ * The table of the keys that follow their job, and the guard of their batches (produce/state/guards.ts). Like a batch
+ * with windows, a batch takes all its keys or none.
  */
 export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<typeof JOB_KEY_COMMANDS> {
   readonly name = 'jobKeys';
@@ -181,7 +183,10 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
     return dedupKeys.hasRoomFor(topicId, count) ? verdict : 'TOO_MANY';
   }
 
-  /** Like check(), without the windows. @param ignoresShare the keys need not fit into their topic's share */
+  /**
+   * Like check(), but ignores the windows. The guard of moved jobs (rescaling/moves/state/moves.ts) calls it directly.
+   * @param ignoresShare the keys need not fit into their topic's share
+   */
   judge({ body, topicId, logTimeMs }: GuardedBatch, ignoresShare: boolean): GuardVerdict {
     const count = batchCount(body, 0);
     const isReplacing = this.#replacements.isReplacing(body);
@@ -217,6 +222,7 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
     return hasRoom && this.#hasSlots(topicId, count) ? 'admit' : 'TOO_MANY';
   }
 
+  /** Whether the consumer groups of the checked batch fit into the topic's limit of groups with keys. */
   #hasSlots(topicId: number, count: number): boolean {
     const names = new Set(this.#groups.slice(0, count));
     for (const { name, rows } of this.#topics.get(topicId)?.groups ?? []) {
@@ -225,6 +231,10 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
     return names.size <= StateLimits.maxJobKeyGroups;
   }
 
+  /**
+   * Gives each job of a stored batch its row, and its window if it takes one. `untilMs` limits the life of the row, so
+   * that a job that never ends does not keep its key for ever.
+   */
   admitted(entry: AppliedEntry, baseOffset: number): void {
     const { body, topicId, queueId, position, logTimeMs } = entry;
     const keys = this.#keysOf(topicId);
@@ -266,7 +276,10 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
     }
   }
 
-  /** A moved job brings the rest of its minimum window, which its former broker group frees (left()). */
+  /**
+   * Whether a job that has moved here takes the rest of its minimum window. Its former broker group ends the window
+   * there (left()).
+   */
   #mayBringWindow({ body, topicId, logTimeMs }: AppliedEntry, digest: Uint32Array, endMs: number): boolean {
     if (isRetry(body)) return false;
 
@@ -301,7 +314,7 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
 
   // ---- delayed jobs -------------------------------------------------------------------------------------------------
 
-  /** A reference has placed messages in a queue. */
+  /** A reference has placed messages in a queue. If they are delayed jobs with keys, their rows get their offsets. */
   placed({ position, messageIndex, count, topicId }: DeliveryReference, baseOffset: number): void {
     if (this.size === 0) return;
 
@@ -314,7 +327,10 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
     }
   }
 
-  /** The messages of a delayed batch from index `first` on are now the batch of this reference. */
+  /**
+   * Retention has relocated the delayed batch at `from`. Its messages from index `first` on are now the batch of this
+   * reference.
+   */
   moved(from: number, first: number, { position, count }: DeliveryReference): void {
     for (const row of this.#rows.delayedAt(from)) {
       const messageIndex = (this.#rows.read(row, this.#row).messageIndex as number) - first;
@@ -322,6 +338,7 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
     }
   }
 
+  /** A delayed job was cancelled, which frees its key. */
   cancelled(position: number, messageIndex: number): void {
     const rows = this.#rows.delayedAt(position);
     const row = rows.find((each) => this.#rows.read(each, this.#row).messageIndex === messageIndex);
@@ -406,6 +423,7 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
     return { error: 0, results: [before - this.size] };
   }
 
+  /** Whether a sample of the rows has enough ended jobs to be worth a `jobKeysSweep` (../key-sweeper.ts). */
   needsSweep(nowMs: number): boolean {
     const rows = Math.min(this.size, SAMPLE.rows);
     let ended = 0;
@@ -416,6 +434,10 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
     return ended > SAMPLE.ended * rows;
   }
 
+  /**
+   * Examines random rows, and removes those of ended jobs. The entry's index seeds the choice, so that all replicas
+   * remove the same rows.
+   */
   #sweep({ index, logTimeMs }: AppliedEntry, maxMisses: number): void {
     let random = Math.imul(index, 0x9e37_79b1);
     let misses = 0;
@@ -475,7 +497,7 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
     return job.messageIndex === null ? job : null;
   }
 
-  /** @returns null if the topic never had such a key */
+  /** How full the topic's share of the table is, for operators. @returns null if the topic never had such a key */
   use(topicId: number): DedupUse | null {
     const keys = this.#topics.get(topicId);
     if (keys === undefined) return null;
@@ -487,7 +509,10 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
     };
   }
 
-  /** The last log time at which one of the topic's present keys is free at the latest; 0 if it has none. */
+  /**
+   * A log time by which all keys that the topic has now are free; 0 if it has none. rescaling/moves/older-keys.ts uses
+   * it with hasTaken() to wait for the end of the keys that exist at one moment.
+   */
   lastUntilMs(topicId: number): number {
     return this.#rowsOf(topicId).reduce((lastMs, row) => Math.max(lastMs, this.#rows.untilMs(row)), 0);
   }

@@ -12,7 +12,8 @@ const FIRST_CAPACITY = 16;
 export const NO_ROW = -1;
 
 /**
- * The deduplication keys of one topic, in typed arrays outside the heap: 56 bytes for each row of its capacity.
+ * The deduplication keys with a window of one topic, for dedup-keys.ts. They lie in typed arrays outside the JavaScript
+ * heap: 56 bytes for each row of the capacity.
  *
  * A hash table with chains finds a row by its digest, and a binary heap finds the row that expires first. A key that is
  * taken again gets another row, so rows never change. The order of the heap decides which of the expired rows goes
@@ -27,9 +28,9 @@ export class KeyTable {
   #firstOf = new Int32Array(0);
   /** By row: the next one of its bucket. */
   #next = new Int32Array(0);
-  /** The first `size` rows are the heap; the free rows follow. */
+  /** Row numbers. The first `size` of them form the binary heap, and the others are the free rows. */
   #order = new Uint32Array(0);
-  /** By row of the heap: its index in #order. */
+  /** By row: its index in #order. */
   #places = new Uint32Array(0);
   #size = 0;
   #lastUntilMs = 0;
@@ -44,7 +45,7 @@ export class KeyTable {
     return this.#size === 0 ? Number.POSITIVE_INFINITY : this.#untilAt(0);
   }
 
-  /** No window ends later. It may be that of a removed row, so replicas can differ. */
+  /** No window ends later. The time may be that of a removed row, so replicas can differ. */
   get lastUntilMs(): number {
     return this.#lastUntilMs;
   }
@@ -73,7 +74,8 @@ export class KeyTable {
   }
 
   /**
-   * Up to `max` rows whose windows are open. Expired ones gather at the top of the heap, so it begins at the bottom.
+   * Up to `max` rows whose windows are open. Expired rows gather at the top of the heap, so the search begins at the
+   * bottom.
    */
   openRows(max: number, nowMs: number): number[] {
     const rows: number[] = [];
@@ -128,7 +130,7 @@ export class KeyTable {
     return this.#lastUntilMs <= nowMs ? 0 : this.#size - this.#countExpired(0, nowMs);
   }
 
-  /** The table must not change between the steps. @returns the rows in the order of the heap */
+  /** Copies the rows for a snapshot. The table must not change between the steps. @returns the rows in heap order */
   *copy(budget: Budget): Task<Uint8Array> {
     const copy = new Uint32Array(this.#size * ROW_WORDS);
     for (let at = 0; at < this.#size; at++) {
@@ -186,7 +188,10 @@ export class KeyTable {
     this.#next[before] = this.#next[row] as number;
   }
 
-  /** The limit of keys counts rows, so without this each topic could keep the memory of its largest burst. */
+  /**
+   * Gives memory back. The limit of keys counts only rows, so each topic could otherwise keep the memory of its largest
+   * burst.
+   */
   #shrink(): void {
     const capacity = Math.max(FIRST_CAPACITY, this.#order.length / 4);
     this.#words = new Uint32Array(atOnce(this.copy(NO_LIMIT)).buffer as ArrayBuffer);

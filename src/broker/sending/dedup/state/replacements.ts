@@ -1,16 +1,17 @@
 /**
  * # Jobs that replace others
  *
- * A replacing job is an ordinary job with a key. Only the command `jobsReplace`, which the leader logs just before its
- * batch, tells them apart. So no later copy of the job replaces a newer one: neither the retry of its dead letter, nor
- * its move to another broker group.
+ * A program can add a job that takes the key of an unfinished job, and removes that job. The new job is an ordinary job
+ * with a key. Only the command `jobsReplace`, which the leader logs just before its batch, makes it replace. So no
+ * later copy of the job replaces a newer one: neither the retry of its dead letter, nor its move to another broker
+ * group.
  *
  * The batch's own entry removes the old job and stores the new one. If the removal could not be recorded, it does
  * neither.
  *
- * A running job cannot be stopped, but its next attempt could undo the work of the newer job. So the pop table removes it
- * when its present attempt ends. The sender must ask for that, because only the sender knows whether it is the running
- * job's own handler, which adds a successor and needs its retries.
+ * A running job cannot be stopped, but its next attempt could undo the work of the newer job. So the pop table removes
+ * it when its present attempt ends. The sender must ask for that (`endsRunning`), because only the sender knows whether
+ * it is the running job's own handler, which adds a successor and needs its retries.
  */
 
 import { findMessageProperty } from '../../../../protocol/batch-keys.ts';
@@ -35,18 +36,23 @@ export interface ReplacementSources extends ProgressSources {
   };
 }
 
+/** The fields of a `jobsReplace` command (commands.ts). */
 export type Announcement = readonly [checksum: number, mayRemoveQueued: number];
 
 /** Whether message `i` of a replacing batch leaves a running job no further attempt. */
 export const endsRunning = ({ featureLevel }: ReplacementSources, batch: Uint8Array, i: number): boolean =>
   featureLevel >= LevelOf.lastAttempts && findMessageProperty(batch, i, Property.endsRunning) !== null;
 
+/** The part of job-keys.ts that recognises a replacing batch at apply, and removes the jobs that it replaces. */
 export class Replacements {
-  /** For the next guarded batch. It is part of the state, because a snapshot may come between them. */
+  /**
+   * The last `jobsReplace`, until the next guarded batch. It is part of the state: a snapshot may come between the two.
+   */
   announced: Announcement | null = null;
   readonly #state: ReplacementSources;
-  /** For the batch that is being applied. */
+  /** The announcement for the batch that is being applied. */
   #current: Announcement | null = null;
+  /** Whether the table of removed jobs has room for one removal for each message of that batch. */
   #hasRoomForQueued = false;
 
   constructor(state: ReplacementSources) {
@@ -64,7 +70,10 @@ export class Replacements {
     if (this.isReplacing(body)) this.#hasRoomForQueued = this.#state.pop.removed.makeRoom(topicId, batchCount(body, 0));
   }
 
-  /** A leader may fail between the command and its batch. Another batch then follows the command. */
+  /**
+   * Whether the announcement is for this batch. If a leader fails between the command and its batch, another batch
+   * follows the command, and must replace nothing.
+   */
   isReplacing(batch: Uint8Array): boolean {
     return this.#current?.[0] === batchChecksum(batch, 0);
   }

@@ -24,7 +24,9 @@ type PackedBatch = [position: number, indexes: readonly number[], topicId?: numb
 
 /**
  * The messages of waiting batches that their timers must leave out: cancelled ones, and those that were run early or
- * moved away.
+ * moved away. A batch has one timer and is never rewritten, so a single message cannot be deleted from it.
+ *
+ * A row goes when its batch is delivered, or when retention relocates the batch without that message.
  */
 export class Cancellations {
   #rows = new SortedRows(COLUMNS);
@@ -117,7 +119,10 @@ export class Cancellations {
     this.onChange?.(position, 1);
   }
 
-  /** The batch was replaced by copies of its parts. Messages that are in none of them are forgotten. */
+  /**
+   * Retention has relocated the batch at `from`, perhaps in several parts. The rows follow their messages, and the rows
+   * of messages that were not copied are removed.
+   */
   move(from: number, parts: readonly MovedPart[]): void {
     for (const index of this.of(from) ?? []) {
       const isEarly = this.hasRunEarly(from, index);

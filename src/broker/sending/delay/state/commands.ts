@@ -9,6 +9,7 @@ const levelDueFields = {
   dueMs: number,
   /** Positions of the delivered batches that have cancelled messages. */
   cancelled: field<readonly number[]>(),
+  /** Pairs [segment base, number of its uses that end]. A waiting timer uses the segments that it points into. */
   released: field<readonly number[]>(),
 };
 
@@ -17,11 +18,14 @@ const timersDueFields = {
   fromPosition: number,
   toDueMs: number,
   toPosition: number,
+  /** The leader's applied index and log time when it gathered the references. */
   asOf: number,
   asOfLogTimeMs: number,
+  /** Pairs [bucket, number of its timers that are delivered]. */
   passed: field<readonly number[]>(),
   /** Positions of the delivered batches that have cancelled messages. */
   cancelled: field<readonly number[]>(),
+  /** Pairs [segment base, number of its uses that end]. */
   released: field<readonly number[]>(),
 };
 
@@ -29,9 +33,13 @@ const cancelFields = { position: number, messageIndex: number, level: number, du
 const cancelInFields = { ...cancelFields, topicId: number, timerPosition: number };
 const sliceFields = { units: field<readonly number[]>(), slices: field<readonly number[]>() };
 
-/** In `waitsMs`, from feature level 14: the message is placed, and the postponed timer of its batch leaves it out. */
+/**
+ * A value in `waitsMs`, from feature level 14: this message is delivered now, and the postponed timer of its batch
+ * leaves it out.
+ */
 export const SPLIT_OFF = -1;
 
+/** The commands that `timers.ts` applies. Several do the same work, because a released command never changes. */
 export const DELAY_COMMANDS = {
   /** The delay of each level, level 1 first, ms. */
   delayLevelsSet: command(20, LevelOf.delays, {
@@ -39,10 +47,13 @@ export const DELAY_COMMANDS = {
   }),
   /**
    * Delivers the messages [from, to) of a level, which are due; the references place them. `position` and `dueMs` are
-   * those of the last unit. `released`: pairs [segment base, number of its uses that end].
+   * those of the last unit.
    */
   delayLevelDue: command(21, LevelOf.delays, levelDueFields, { work: 'due' }),
-  /** The same while a topic has a hold (../../../rescaling/moves/held-timers.ts), with `asOf` and `waitsMs` as below. */
+  /**
+   * Replaces `delayLevelDue` while a topic has a hold (../../../rescaling/moves/held-timers.ts). `asOf` and `waitsMs`
+   * mean what they mean in `timersPostpone`.
+   */
   delayLevelPostpone: command(
     28,
     LevelOf.keyMoves,
@@ -50,14 +61,13 @@ export const DELAY_COMMANDS = {
     { work: 'due' },
   ),
   /**
-   * Delivers all timers after the first place in the order of delivery, up to the second one. `asOf` and
-   * `asOfLogTimeMs`: the leader's applied index and log time when it gathered the references. `passed`: pairs [bucket,
-   * units].
+   * Delivers the timers of the wheel after (fromDueMs, fromPosition), up to (toDueMs, toPosition), and moves the cursor
+   * there.
    */
   timersDue: command(22, LevelOf.delays, timersDueFields, { work: 'due' }),
   /**
-   * The same, but a reference whose number in `waitsMs` is above 0 is not placed: it becomes a timer for so much more
-   * log time.
+   * Like `timersDue`, but a reference whose number in `waitsMs` is above 0 is not placed: it becomes a timer for so
+   * much more log time.
    */
   timersPostpone: command(
     24,
@@ -73,17 +83,17 @@ export const DELAY_COMMANDS = {
   /** Cancels a message of the batch that waits at `position`. `level` 0: it waits for a time of its own, `dueMs`. */
   delayCancel: command(23, LevelOf.delays, cancelFields),
   /**
-   * The same with the message's topic, which has a share of a higher limit. It is refused if the unit at
-   * `timerPosition` has moved.
+   * Like `delayCancel`, with the message's topic, which has a share of a higher limit of cancellations. It is refused
+   * if retention has relocated the timer at `timerPosition`.
    */
   delayCancelIn: command(202, LevelOf.cancellationShares, cancelInFields),
   /**
-   * Delivers a message before its time: it cancels the timer in the same way, and its one reference places the message.
+   * Delivers a message before its time. It cancels the message like `delayCancelIn`, and its one reference places it.
    */
   delayRun: command(107, LevelOf.earlyRuns, cancelInFields, { work: 'due' }),
   /**
-   * Moves the messages [from, to) of a level to the log's head, where they wait as references. `units` has for each
-   * reference: position of the unit that waited, position of its batch, log time at which it is due.
+   * Retention relocates the messages [from, to) of a level to the log's head, where they wait as references. `units`
+   * has for each reference: position of the unit that waited, position of its batch, log time at which it is due.
    */
   delayLevelCarry: command(72, LevelOf.relocation, {
     level: number,
@@ -91,17 +101,19 @@ export const DELAY_COMMANDS = {
     to: number,
     units: field<readonly number[]>(),
   }),
-  /** Moves timers to the log's head, where they wait as references; `units` as above. */
+  /**
+   * Like `delayLevelCarry`, for timers of the wheel. Each old timer takes a row in the state, which says it is moved.
+   */
   timersCarry: command(73, LevelOf.relocation, {
     units: field<readonly number[]>(),
   }),
   /**
-   * The same for the first pending timers of buckets. One position for each bucket marks them as moved, so they take no
-   * rows.
+   * Like `timersCarry`, for the first pending timers of buckets. One position for each bucket marks them as moved, so
+   * they take no rows.
    */
   timersMove: command(141, LevelOf.movedTimers, { units: field<readonly number[]>() }),
   /** `delayLevelCarry` for batches that may have lost their cancelled messages. `moved-units.ts` describes `slices`. */
   delayLevelSlice: command(26, LevelOf.slicedTimers, { level: number, from: number, to: number, ...sliceFields }),
-  /** The same for `timersCarry` if `isNear`, and else for `timersMove`. */
+  /** `timersCarry` if `isNear`, and else `timersMove`, for batches that may have lost their cancelled messages. */
   timersSlice: command(27, LevelOf.slicedTimers, { isNear: flag, ...sliceFields }),
 };

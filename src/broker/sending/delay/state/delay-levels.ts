@@ -109,11 +109,12 @@ export class DelayLevels {
     return true;
   }
 
+  /** Whether a timer of this level at that position is still to be delivered. It does not check that there is one. */
   isPending(level: number, position: number): boolean {
     return this.known(level) !== undefined && position > (this.#deliveredPosition[level - 1] ?? -1);
   }
 
-  /** @param position of the last unit before `offset` */
+  /** Records that the level is delivered up to `offset`. @param position of the last unit before `offset` */
   deliver(level: number, offset: number, position: number): void {
     while (this.#delivered.length < level) {
       this.#delivered.push(0);

@@ -15,7 +15,10 @@ export const NEAR_DAYS = 400;
 const MAX_PROMISED_HOURS = 3 * StateLimits.maxFarHours;
 
 /**
- * `half`: it gets its timer at its commit, which cannot be refused. `moved`: another broker group has acknowledged it.
+ * The origin of a delayed message, which decides the limit that applies to it.
+ * - `send`: a producer, which can be refused.
+ * - `half`: a transaction. The message gets its timer at the commit, which cannot be refused.
+ * - `moved`: another broker group, which has already acknowledged the message.
  */
 export type DelayedKind = 'send' | 'half' | 'moved';
 

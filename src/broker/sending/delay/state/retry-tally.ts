@@ -6,10 +6,12 @@ export type ByOrigin = ReadonlyMap<number, number>;
 export const NO_RETRIES: ByOrigin = new Map();
 
 /**
- * Counts the timers that are retries, as apply adds and ends them. It is no part of the state. So after a restore it
- * has only the changes since then, until the leader has added the earlier timers (`../../../streams/retries/retry-counts.ts`).
+ * Counts the retries of streams that wait for their timers, as apply adds and ends them, so that a group's status needs
+ * no read. It is no part of the state. So after a restore it has only the changes since then, until the leader has
+ * added the earlier timers (`../../../streams/retries/retry-counts.ts`).
  */
 export class RetryTally {
+  /** False from a restore until the leader has counted the earlier timers. */
   isComplete: boolean;
   readonly #byRetryTopic = new Map<number, Map<number, number>>();
 

@@ -4,6 +4,7 @@
  * (`../../../admin/diagnosis/delayed-counts.ts`).
  */
 export class SendTally {
+  /** False from a restore until the leader has counted the earlier timers. */
   isComplete: boolean;
   readonly byTopicId = new Map<number, number>();
 

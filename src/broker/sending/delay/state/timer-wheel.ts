@@ -3,16 +3,23 @@ import { placeIn } from '../../../../base/sorted.ts';
 import { WHEEL_TOPIC } from '../../../../protocol/names.ts';
 import type { QueueState, Topics } from '../../../admin/topics/state/topics.ts';
 
-/** Only an hour in which something is due has a bucket. `delay-limits.ts` bounds their number. */
+/**
+ * A bucket has the timers of one hour. Only an hour in which something is due has one; `delay-limits.ts` bounds their
+ * number.
+ */
 export const BUCKET_MS = 3_600_000;
 
 export const bucketOf = (dueMs: number): number => Math.floor(dueMs / BUCKET_MS);
 
 interface Bucket {
+  /** The queue of the wheel's topic whose index has the timers. */
   readonly queueId: number;
   /** Units that are not delivered. */
   pending: number;
-  /** The units up to this position were moved to the log's head. Always 0 below feature level 10. */
+  /**
+   * Retention has replaced the timers up to this position by new ones at the log's head, so they no longer count.
+   * Always 0 below feature level 10.
+   */
   movedPosition: number;
 }
 
@@ -39,6 +46,7 @@ export class TimerWheel {
    * before it.
    */
   cursor: TimerKey = { dueMs: 0, position: 0 };
+  /** By the number of the hour since 1970. pass() and freeTrimmed() remove empty buckets. */
   readonly #buckets = new Map<number, Bucket>();
   /** The keys of `#buckets`, ascending. */
   #numbers: number[] = [];
@@ -50,7 +58,10 @@ export class TimerWheel {
    * timer.
    */
   addedIndex = 0;
-  /** Waiting retries that share the timer of the first message of their series. Always 0 below feature level 7. */
+  /**
+   * The retries that wait without a timer of their own: a series of n messages has one timer, and adds n − 1 here. It
+   * only corrects the number that operators see. Always 0 below feature level 7.
+   */
   joinedRetries = 0;
   /**
    * Index of the entry after the last `timerHold` command; 0 if there was none. A batch in that entry gets a timer even
@@ -138,6 +149,7 @@ export class TimerWheel {
     return queueId === undefined ? undefined : this.#topics.named(WHEEL_TOPIC)?.queues[queueId];
   }
 
+  /** Whether the cursor has not passed such a timer. It does not check that the timer exists, or has not been moved. */
   isPending(dueMs: number, position: number): boolean {
     return isAfter(dueMs, position, this.cursor) && this.#buckets.has(bucketOf(dueMs));
   }
@@ -157,6 +169,7 @@ export class TimerWheel {
     bucket.movedPosition = Math.max(bucket.movedPosition, position);
   }
 
+  /** Appends a timer to the bucket of its due time. @param index of the entry that is being applied */
   add(dueMs: number, position: number, sizeBytes: number, count: number, tagBloom: number, index: number): void {
     const bucket = this.#bucket(bucketOf(dueMs));
     const queue = this.#topics.internal(WHEEL_TOPIC, bucket.queueId + 1).queues[bucket.queueId] as QueueState;

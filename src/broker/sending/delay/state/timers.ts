@@ -70,6 +70,7 @@ export interface TimersListener {
 type Stored = Pick<AppliedEntry, 'index' | 'logTimeMs'>;
 
 const done: CommandResult = { error: 0, results: [] };
+/** What a reference adds to `TimerWheel.joinedRetries`. */
 const joinedIn = (reference: DeliveryReference): number => (placesSeries(reference) ? reference.count - 1 : 0);
 
 /** @returns pairs [value, how often it occurs] */
@@ -109,14 +110,14 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
   readonly levels: DelayLevels;
   readonly wheel: TimerWheel;
   readonly limits: DelayLimits;
-  /** References from delayed messages into the log, by segment. */
+  /** How many timers point into each segment. Retention must relocate them before it deletes the segment. */
   readonly referenceCounts: SegmentReferences;
   readonly cancelled = new Cancellations();
   readonly #tables: Tables;
   #listener: TimersListener | null = null;
   #retries = new RetryTally({ isComplete: true });
   #sends = new SendTally({ isComplete: true });
-  /** Since this process started, replay included; not part of the state. */
+  /** Messages since this process started, replay included; not part of the state. */
   deliveredMessages = 0;
   droppedMessages = 0;
 
@@ -146,7 +147,10 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     return this.#retries;
   }
 
-  /** Replaces the tally by an empty one, which is incomplete if timers wait. That also voids a recount in progress. */
+  /**
+   * Replaces the tally of retries by an empty one, which is incomplete if timers wait. That also voids a recount in
+   * progress.
+   */
   restartTally(): RetryTally {
     this.#retries = new RetryTally({ isComplete: this.#isEmpty });
     return this.#retries;
@@ -156,7 +160,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     return this.#sends;
   }
 
-  /** As restartTally(). */
+  /** Like restartTally(), for the tally of delayed sends. */
   restartSendTally(): SendTally {
     this.#sends = new SendTally({ isComplete: this.#isEmpty });
     return this.#sends;
@@ -195,8 +199,8 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
   }
 
   /**
-   * The log begins at `position` now.
-   * @param lost set if delayed messages before it were not copied: pairs [bucket, units] of the wheel
+   * Retention has trimmed the log, which now begins at `position`.
+   * @param lost set if timers before it were deleted without a copy: pairs [bucket, units] of the wheel
    */
   trimmed(position: number, lost: readonly number[] | null): void {
     const { featureLevel, relocated } = this.#tables;
@@ -208,6 +212,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     if (featureLevel >= LevelOf.slicedTimers) this.wheel.freeTrimmed();
   }
 
+  /** Ends the timers whose messages are lost with the start of the log, so that delivery does not wait for them. */
   #giveUp(position: number, lost: readonly number[]): void {
     if (this.wheel.canPass(lost)) this.wheel.drop(lost);
     if (this.wheel.pending === 0) this.wheel.joinedRetries = 0;
@@ -230,6 +235,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     return dueOf(flag, batchDelay(entry.body, 0), entry.logTimeMs) <= entry.logTimeMs;
   }
 
+  /** Gives a delayed batch its timer, in place of an offset. @returns 0, or the number of the error that refuses it */
   defer(flag: number, entry: AppliedEntry, _queue: QueueState, count: number): number {
     const { body, position, logTimeMs, index } = entry;
     const delay = batchDelay(body, 0);
@@ -271,8 +277,8 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
   }
 
   /**
-   * Delivers the referenced message to its queue when log time reaches `dueMs`, or at once if it has. Later times than
-   * log time + MAX_DELAY_MS are reduced to that.
+   * Makes a retry wait: delivers the referenced message to its queue when log time reaches `dueMs`, or at once if it
+   * has. Later times than log time + MAX_DELAY_MS are reduced to that.
    * @param position of the reference, in the entry that is being applied
    */
   deferReference(
@@ -293,6 +299,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
   }
 
   /**
+   * Like deferReference(), for a retry that waits for the delay of a level.
    * @param level 1…; a level above the last one means the last
    * @param position of the reference, in the entry that is being applied
    */
@@ -438,7 +445,10 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     return references.some(({ topicId }, i) => waitsMs[i] === SPLIT_OFF && !this.cancelled.hasRoomToSplit(topicId));
   }
 
-  /** Whether a hold has ended after the leader had decided to postpone timers. Later messages would overtake them. */
+  /**
+   * Whether a hold has ended after the leader had decided to postpone timers. The entry is refused then, because later
+   * messages of the same ordering keys would overtake the postponed ones.
+   */
   #outlastsHold(waitsMs: readonly number[], asOf: number): boolean {
     return this.#tables.keyMoves.lastSettle.index > asOf && waitsMs.some((waitMs) => waitMs > 0);
   }
@@ -483,9 +493,9 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
   }
 
   /**
-   * The same for timers. They keep their due times, so none may be due already: the cursor could have passed it, and it
-   * would never be delivered.
-   * @param takesRows each unit is marked as moved by a row, and not by its bucket
+   * Relocates timers of the wheel to the log's head. They keep their due times, so none may be due already: the cursor
+   * could pass that time, and the new timer would never be delivered.
+   * @param takesRows each old timer is marked as moved by a row in `relocated`, and not by its bucket's `movedPosition`
    */
   #relocateTimers(units: readonly MovedUnit[] | null, takesRows: boolean, entry: AppliedEntry): CommandResult {
     const { relocated } = this.#tables;
@@ -522,6 +532,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     return countsOf(used.map((position) => this.#tables.relocated.baseOf(position)));
   }
 
+  /** Gives relocated messages their new timers. Their cancellations and job keys follow them to the copied batches. */
   #waitAgain(units: readonly MovedUnit[], entry: AppliedEntry): void {
     const { featureLevel, jobKeys, relocated, topics } = this.#tables;
     relocated.waitsAgain();
@@ -572,7 +583,10 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     });
   }
 
-  /** Whether a hold began after the leader had looked at the references, when it had applied the entry `asOf`. */
+  /**
+   * Whether a hold began after the entry `asOf`, at which the leader checked the references. The hold may have to
+   * postpone some of them, so the leader must check them again.
+   */
   #meetsHold(references: readonly DeliveryReference[], asOf: number): boolean {
     const { holds } = this.#tables.keyMoves;
     return holds.size > 0 && references.some(({ topicId }) => (holds.get(topicId)?.index ?? 0) > asOf);
@@ -600,8 +614,8 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
   }
 
   /**
-   * A delivery that the leader has gathered before this entry meets the cancellation, and is refused. So the message is
-   * placed once.
+   * Delivers one message before its time. The message also counts as cancelled, so its timer leaves it out, and a
+   * delivery that the leader has gathered before this entry is refused. So the message is placed once.
    */
   #runEarly(command: CommandOf<'delayRun'>, entry: AppliedEntry, placed: PlacedReferences): CommandResult {
     const { position, messageIndex, topicId } = command;

@@ -51,7 +51,8 @@ interface Tables extends StateContext {
 }
 
 /**
- * Applies batches, and places their messages in queues: at once, or later by a reference to the batch.
+ * Applies batches, on every replica. It checks a batch's sequence (producers.ts) and its guard (guards.ts), and places
+ * its messages in their queue: at once, or later by a reference, if the batch is delayed or a half message.
  *
  * It also writes the ConsumeQueues and the message index, but no decision depends on them. A batch costs its header,
  * its sequence, one ConsumeQueue unit and one index entry, however many messages it holds (tags and keys each walk its
@@ -59,6 +60,7 @@ interface Tables extends StateContext {
  */
 export class BatchPlacement {
   readonly #tables: Tables;
+  /** The checksum by which replicas compare their states. Each result is mixed into it. */
   readonly #digest: Digest;
   /** Features that hold stored batches back until they may be placed in their queue, by BatchFlag. */
   readonly #deferred = new Map<number, DeferredBatches>();
@@ -217,6 +219,7 @@ export class BatchPlacement {
     if (hashes.length > 0) this.#tables.ids.putKeys(entry.topicId, hashes, entry.position, entry.logTimeMs);
   }
 
+  /** Reports the result of a batch. At the leader, the listener answers the producer. */
   #batchDone(entry: AppliedEntry, error: number, baseOffset: number, logTimeMs: number): void {
     this.#digest.mix(error * 65_536 + entry.queueId);
     this.#digest.mix(baseOffset + 1);

@@ -51,9 +51,14 @@ export interface BatchGuard {
   dropped?(entry: AppliedEntry): number;
 }
 
-/** The guards of all features. */
+/**
+ * The guards of all features: deduplication keys, job keys, schedules, retries of dead letters and moved jobs. Finds
+ * the one that decides about a batch.
+ */
 export class BatchGuards {
+  /** A batch may have the property of only one of these guards. */
   readonly #guards: BatchGuard[] = [];
+  /** These guards are tried first, whatever other properties a batch has. */
   readonly #overriding: { readonly guard: BatchGuard; readonly property: string; readonly level: number }[] = [];
   readonly #tables: AtFeatureLevel;
   readonly #ofMovedJobs: BatchGuard;
@@ -100,7 +105,10 @@ export class BatchGuards {
     return found;
   }
 
-  /** A forecast for a proposed batch: entries that are applied before it may change the verdict. */
+  /**
+   * A forecast for a proposed batch, for pops that want to take its messages before the commit. Entries that are
+   * applied before the batch may change the verdict.
+   */
   wouldAdmit(batch: GuardedBatch): boolean {
     const found = this.of(batch.body);
     return found?.guard.check(batch, found.value) === 'admit';
@@ -112,6 +120,7 @@ function hasTooManyMessages(batch: Uint8Array, guard: BatchGuard): boolean {
 }
 
 /**
+ * Proposes a guarded batch that does not come from a producer: the message of a schedule, or a moved job.
  * The caller has checked the feature level. The result arrives at `ApplyListener.onBatch`.
  * @returns the index of the entry
  */

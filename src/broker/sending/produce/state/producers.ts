@@ -3,6 +3,7 @@ import type { Budget, Task } from '../../../../base/task.ts';
 import type { ErrorCode } from '../../../../protocol/errors.ts';
 import { StateLimits } from '../../../limits.ts';
 
+/** How many results a producer's state remembers. A producer may have as many batches in flight to one queue. */
 const KEPT = StateLimits.keptBatchResults;
 /** Columns of a stored batch result. */
 const FIRST = 0;
@@ -30,6 +31,7 @@ function putInQueue(state: ProducerState): void {
 export class ProducerState {
   readonly queue: SequencedQueue;
   readonly producerId: number;
+  /** A producer begins its sequence again at 0 under a higher epoch. Batches of lower epochs are then refused. */
   epoch: number;
   nextSequence = 0;
   /** Log time of its last accepted batch. */
@@ -50,6 +52,7 @@ export class ProducerState {
     this.epoch = epoch;
   }
 
+  /** Records the result of a stored batch, and advances the sequence. */
   keep(firstSequence: number, count: number, baseOffset: number, logTimeMs: number): void {
     const row = (this.written % KEPT) * COLUMNS;
     this.results[row + FIRST] = firstSequence;
@@ -97,8 +100,11 @@ export interface Verdict {
 }
 
 /**
- * Detects duplicate batches. Apply decides from the log alone: a retry may reach another leader, and only the log knows
- * what the previous leader stored.
+ * Makes sends idempotent. A producer numbers its messages for each queue, and sends a batch again with the same
+ * sequence if the answer is lost. This table recognises such a duplicate, and gives it the result of the first attempt.
+ *
+ * Apply decides from the log alone: a retry may reach another leader, and only the log knows what the previous leader
+ * stored.
  *
  * Producer states expire and are evicted in the order of last use, which is the order of the log. So the list is part
  * of the state.
@@ -199,7 +205,8 @@ export class Producers {
 
   /**
    * Whether a state certainly survives the next `entries` entries, if none has a later log time than `logTimeMs`: it
-   * neither expires nor is evicted before they are applied.
+   * neither expires nor is evicted before they are applied. ../uncommitted-sequences.ts asks before a send is
+   * acknowledged early.
    */
   outlasts(state: ProducerState, entries: number, logTimeMs: number): boolean {
     if (state.isExpired(logTimeMs)) return false;

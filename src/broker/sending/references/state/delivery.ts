@@ -6,8 +6,8 @@ import { ENTRY_HEADER_BYTES } from '../../../../log/layout.ts';
 import { encodeReason, REASON_MAGIC, type Reason } from './stored-reason.ts';
 
 /**
- * DeliveryEntry by reference: a message is stored once, and a reference of a later `delivery` entry places it in a
- * queue.
+ * The format of references. A message is stored once. To put it into a queue later or again, as a delayed message, a
+ * commit, a retry or a dead letter, the leader logs a `delivery` entry with a *reference* to it.
  *
  * The body of a `delivery` entry is [CRC-32 u32][size of the command u32][command, encoded by commands.ts][references,
  * 64 bytes each]. The ConsumeQueue unit of a message that a reference placed has the position of the reference. So
@@ -28,6 +28,7 @@ export const MAX_REFERENCES = 4_096;
 /** `messageIndex` of a reference that places all messages of its batch. */
 export const WHOLE_BATCH = 0xffff_ffff;
 
+/** The byte offsets of the fields in an encoded reference. */
 const Reference = {
   magic: 0,
   version: 4,
@@ -43,7 +44,7 @@ const Reference = {
   originTopicId: 36,
   originOffset: 40,
   tagBloom: 48,
-  /** Without a reason: `bucket`, or 0. */
+  /** Bytes from the reference to its reason. Without a reason, the field has `bucket`, or 0. */
   reasonDistance: 52,
   reasonBytes: 56,
   checksum: 60,
@@ -69,15 +70,16 @@ export interface DeliveryReference {
   readonly originTopicId: number;
   readonly originQueueId: number;
   readonly originOffset: number;
+  /** The Bloom filter of the messages' tags, for the unit in the queue's index. */
   readonly tagBloom: number;
   /**
    * From feature level 13 on: the bucket of the wheel in which this reference was to wait, so that a lookup need not
    * search them all. It is only a hint, and stays when the reference is postponed or delivered.
    */
   readonly bucket?: number;
-  /** For a dead letter that is being proposed, from feature level 11 on: its entry stores this. */
+  /** Only while a dead letter is being proposed, from feature level 11 on: the reason, which its entry is to store. */
   readonly why?: Reason;
-  /** In a decoded reference that was proposed with `why`. It is not encoded again. */
+  /** Only in a decoded reference that was proposed with `why`: where the reason is. encodeReference() ignores it. */
   readonly storedReason?: ReasonPlace;
 }
 

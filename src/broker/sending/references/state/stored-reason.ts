@@ -1,7 +1,10 @@
 import { readU16, readU32, writeU16, writeU32 } from '../../../../base/bytes.ts';
 import { crc32 } from '../../../../base/crc.ts';
 
-/** Why a message became a dead letter: the error of its last attempt, and the client that reported it. */
+/**
+ * Why a message became a dead letter: the error of its last attempt, and the client that reported it. It is stored
+ * behind the references of the entry that makes the dead letter (delivery.ts), and lists of dead letters show it.
+ */
 export interface Reason {
   readonly member: string;
   readonly reason: string;

@@ -6,12 +6,14 @@ import type { Schedules } from './schedules.ts';
 const decoder = new TextDecoder();
 
 /**
- * Places the message of an occurrence and records the occurrence in the apply of one entry, so no failure can separate
- * them.
+ * The guard of the batches that ../runner.ts proposes. It admits the message of an occurrence only if the schedule
+ * still waits for that occurrence. The apply of one entry both places the message and records the occurrence, so no
+ * failure can store it twice or lose it.
  */
 export class OccurrenceGuard implements BatchGuard {
   readonly property = OCCURRENCE_PROPERTY;
   readonly #schedules: Schedules;
+  /** The occurrence that check() has decoded, for admitted(). */
   #checked: Occurrence | null = null;
 
   constructor(schedules: Schedules) {

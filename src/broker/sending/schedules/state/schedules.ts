@@ -29,7 +29,9 @@ export interface ScheduleRow {
   readonly lastDueMs: number;
   /** The oldest due time that was neither stored nor passed over. */
   readonly nextDueMs: number;
-  /** Extra runs that were asked for, and how many of them are stored. */
+  /**
+   * *Extra runs* are messages outside the calendar (`schedule run`): how many were asked for, and how many are stored.
+   */
   readonly runsAsked: number;
   readonly runsStored: number;
   /** The newest extra runs since the last stored occurrence, oldest first. */
@@ -41,6 +43,7 @@ type PackedFields = readonly [number, string, string, string, number, boolean, b
 type PackedRow = readonly [...PackedFields, ...(readonly [number, number])[]];
 type ScheduleCommand = CommandsIn<typeof SCHEDULE_COMMANDS>;
 
+/** The fields of a schedule that has never run. */
 const UNUSED = { isPaused: false, isMoving: false, lastDueMs: 0, runsAsked: 0, runsStored: 0, recentRuns: [] } as const;
 
 const keyOf = (topicId: number, name: string): string => `${topicId} ${name}`;
@@ -61,7 +64,11 @@ interface Tables extends AtFeatureLevel {
   readonly topics: Topics;
 }
 
-/** The schedules of a broker group, in the order of their creation. */
+/**
+ * The replicated table of a broker group's schedules, in the order of their creation. ../service.ts proposes the
+ * commands that change it, and guard.ts records each stored occurrence. A row goes when its schedule is removed or has
+ * moved, or with its topic.
+ */
 export class Schedules implements LargeStateTable, CommandHandler<typeof SCHEDULE_COMMANDS> {
   readonly name = 'schedules';
   readonly level = LevelOf.schedules;
@@ -125,6 +132,7 @@ export class Schedules implements LargeStateTable, CommandHandler<typeof SCHEDUL
       return this.#set({ ...set, type: 'scheduleSet' }, row, revision);
     }
     if (command.type === 'scheduleAdopt' || command.type === 'scheduleAdoptWithRuns') {
+      // A repeated move must not set back a schedule that already runs here.
       if (row !== undefined && !row.isMoving) return null;
       const { type: _, waitingRuns: runsAsked, ...adopted } = command;
       return this.#put({ ...UNUSED, ...adopted, runsAsked, revision });

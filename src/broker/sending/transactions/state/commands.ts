@@ -50,7 +50,9 @@ export const TRANSACTION_COMMANDS = {
   transactionsExpire: command(32, LevelOf.transactions, {
     transactions: field<readonly number[]>(),
   }),
-  /** Half messages that were copied to the log's head: [transaction, position before, position of the copy, …]. */
+  /**
+   * Retention has relocated half messages to the log's head: [transaction, position before, position of the copy, …].
+   */
   halvesCarry: command(74, LevelOf.relocation, {
     halves: field<readonly number[]>(),
   }),

@@ -11,7 +11,7 @@ export interface EndedTransaction {
   readonly endedMs: number;
   /** Offset of the message in its queue if it was committed, else −1. */
   readonly offset: number;
-  /** Checksum of the message id and the producer group. */
+  /** Checksum of the message id and the producer group: see proofOf(). */
   readonly proof: number;
 }
 
@@ -40,8 +40,8 @@ function layAscii(text: string, at: number): number {
 }
 
 /**
- * Checksum that an answer has to match, so that a client does not end another group's transaction with a wrong
- * position.
+ * The checksum that a repeated report of an outcome has to match. Without it, a client with a wrong transaction number
+ * would get the outcome of another transaction.
  */
 export function proofOf(messageId: string, producerGroup: string): number {
   const groupAt = layAscii(messageId, 0) + 1;
@@ -57,9 +57,9 @@ export function proofOf(messageId: string, producerGroup: string): number {
 }
 
 /**
- * Outcomes of transactions. A repeated answer gets the result of the first one, and a contradicting answer is rejected.
- * Outcomes expire after a day of log time; if there are too many, the oldest are dropped. They are in log order, which
- * is also the order of their times.
+ * The outcomes of recent transactions. A producer that repeats its commit or rollback gets the result of the first one,
+ * and the opposite outcome is rejected. Outcomes expire after a day of log time; if there are too many, the oldest are
+ * dropped. They are in log order, which is also the order of their times.
  *
  * They are rows of numbers in one array, and a full table drops its oldest row for each new one. A Map would be rebuilt
  * again and again for that. Instead, the rows of a hash bucket form a chain from the newest to the oldest, which ends
@@ -149,6 +149,7 @@ export class EndedTransactions {
     return copy;
   }
 
+  /** Takes over the rows of a copy that was prepared for the deletion of a topic (transactions.ts). */
   adopt(other: EndedTransactions): void {
     this.#numbers = other.#numbers;
     this.#newestOf = other.#newestOf;

@@ -18,6 +18,8 @@ import { nameRefusal } from '../../../state/name-refusal.ts';
 import type { DelayLimits } from '../../delay/state/delay-limits.ts';
 import { dueOf } from '../../delay/state/timers.ts';
 
+/* Reads and checks the batch of a half message, for the produce service and for apply (transactions.ts). */
+
 /** Properties of a half batch that its transaction needs. */
 export interface HalfHeader {
   readonly producerGroup: string;
@@ -52,8 +54,8 @@ export function readHalf(body: Uint8Array): HalfHeader | ErrorCode {
   const from = propertiesAt(body);
   const to = from + propertiesBytes(body);
   if (to > unitAt(0, 1) + batchPropertiesBytes(body, 0)) return 'CORRUPT_BATCH';
-  // Malformed properties count only if they come before a wanted one, or may hide it. Entries in logs were applied by
-  // this rule.
+  // Malformed properties refuse the batch only if they come before a wanted one, or may hide it. This rule must not
+  // change: entries in existing logs were applied by it, and a replay must reach the same result.
   const plain = findPropertyRange(body, from, to, Property.producerGroup);
   const delay = plain === null ? halfDelayOf(body) : null;
   const group = delay === null ? plain : findPropertyRange(body, from, to, Property.delayedProducerGroup);

@@ -18,11 +18,13 @@ export interface HalfMessage {
   readonly storedMs: number;
   /** Log time before which a committed message is not delivered; undefined if it has no delay. */
   readonly dueMs?: number | undefined;
-  /** The checks that count towards the rollback. */
+  /**
+   * How many *checks*, in which the leader asks the producer group for the outcome, count towards the rollback so far.
+   */
   checks: number;
   /** Log time from which the next check counts, or the rollback after the last check is due. */
   nextCheckMs: number;
-  /** Of its ordering key. undefined if it has none, has a delay, or was stored below `LevelOf.waitlists`. */
+  /** The hash of its ordering key. undefined if it has none, has a delay, or was stored below `LevelOf.waitlists`. */
   keyHash?: number | undefined;
   /** It has joined the waitlist of its key (`waitlists.ts`). */
   isWaitlisted?: boolean;
@@ -39,9 +41,13 @@ export type PackedHalfMessages = [numbers: Uint8Array, producerGroups: string[],
 const COLUMNS = 10;
 const ID_CHARACTERS = 32;
 
-/** Half messages that wait for their outcome or for their turn, oldest first. */
+/**
+ * The open transactions, oldest first: half messages that wait for their outcome, or for their turn in a waitlist.
+ * transactions.ts adds one when it is stored, and deletes it when its transaction ends.
+ */
 export class HalfMessages {
   #byTransaction = new Map<number, HalfMessage>();
+  /** The number of half messages by producer group. */
   #ofGroup = new Map<string, number>();
 
   get size(): number {
@@ -67,7 +73,10 @@ export class HalfMessages {
     return this.#ofGroup.get(producerGroup) ?? 0;
   }
 
-  /** Can stop early: messages are in the order of `transaction`, and `position` is never lower than that. */
+  /**
+   * Whether a half message has its bytes before this position, so that retention may not trim the log there yet. The
+   * search can stop early: messages are in the order of `transaction`, and `position` is never lower than that.
+   */
   referBefore(position: number): boolean {
     for (const half of this.all()) {
       if (half.position < position) return true;
@@ -76,7 +85,10 @@ export class HalfMessages {
     return false;
   }
 
-  /** The message whose bytes the entry at a position has. A copy is not found by its number, so this may pass over all. */
+  /**
+   * The message whose bytes the entry at a position has. A relocated message no longer lies at the number of its
+   * transaction, so this may pass over all messages.
+   */
   at(position: number): HalfMessage | undefined {
     return this.get(position) ?? [...this.all()].find((half) => half.position === position);
   }
@@ -171,6 +183,7 @@ export class HalfMessages {
     }
   }
 
+  /** Takes over the messages of a table that was prepared for the deletion of a topic (transactions.ts). */
   adopt(other: HalfMessages): void {
     this.#byTransaction = other.#byTransaction;
     this.#ofGroup = other.#ofGroup;

@@ -31,7 +31,10 @@ import { type HalfMessage, HalfMessages, type PackedHalfMessages } from './half-
 import { type Waitlist, Waitlists } from './waitlists.ts';
 
 const NO_OFFSET = -1;
-/** The entry that deletes a topic ends up to this many transactions one by one. For more, it adopts prepared tables. */
+/**
+ * The entry that deletes a topic ends up to this many transactions one by one. More would block the event loop, so
+ * prepareDrop() builds the tables without them in steps, and the entry only swaps the tables.
+ */
 const MAX_ENDED_BY_ENTRY = 2_000;
 
 /** The tables as the deletion of a topic leaves them. */
@@ -51,7 +54,7 @@ interface Tables extends StateContext {
 export interface TransactionsListener {
   onHalfMessage(half: HalfMessage): void;
   onHalfMessageEnded(half: HalfMessage, how: Ended, logTimeMs: number): void;
-  /** A commit has come before its turn. */
+  /** The transaction was committed, but its message waits for an earlier one in its waitlist. */
   onHalfMessageHeld(half: HalfMessage): void;
   /** The waitlist may have another first message now. */
   onWaitlistChanged(waitlist: Waitlist): void;
@@ -198,6 +201,7 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
     }
   }
 
+  /** Opens the transaction of a half batch, at apply. @returns 0, or the number of the error that refuses the batch */
   defer(_flag: number, { body, position, logTimeMs }: AppliedEntry, { topic, queueId }: QueueState): number {
     const header = readHalf(body);
     if (typeof header === 'string') return ERRORS[header].number;
@@ -298,6 +302,7 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
   }
 
   /**
+   * Applies one commit or rollback.
    * @param referenceAt index of the commit's reference, if it has one
    * @returns the offset of the committed message, −1, or why it is refused
    */
@@ -339,6 +344,7 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
     return offset;
   }
 
+  /** Answers an outcome for a transaction that is not open: a repetition gets the first result. */
   #endedBefore(transaction: number, proof: number, commit: boolean): number | ErrorCode {
     const ended = this.ended.get(transaction);
     if (ended === undefined || ended.proof !== proof) return 'TRANSACTION_NOT_FOUND';
@@ -346,7 +352,11 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
     return commit === (ended.how === Ended.committed) ? ended.offset : 'TRANSACTION_CONFLICT';
   }
 
-  /** @returns for each transaction 1 if its producer group is to be asked, else 0 */
+  /**
+   * Counts a check for each transaction that is still undecided and due. `before` keeps a repeated command from
+   * counting twice.
+   * @returns for each transaction 1 if its producer group is to be asked, else 0
+   */
   #check({ checks }: CommandOf<'transactionChecks'>, { logTimeMs }: AppliedEntry): CommandResult {
     const intervalMs = this.#tables.setting('transactionCheckIntervalMs');
     const max = this.#tables.setting('transactionCheckMax');
@@ -387,7 +397,10 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
     return done(...results);
   }
 
-  /** Skips transactions that have ended, or whose messages another entry has moved. */
+  /**
+   * Records where retention has copied half messages. Skips transactions that have ended, or whose messages another
+   * entry has moved.
+   */
   #relocate({ halves: halfMessages }: CommandOf<'halvesCarry'>): CommandResult {
     for (let at = 0; at + 2 < halfMessages.length; at += 3) {
       const [transaction, before, position] = halfMessages.slice(at, at + 3) as [number, number, number];

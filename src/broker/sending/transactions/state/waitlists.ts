@@ -20,7 +20,7 @@ export interface Waitlist {
   heldCount: number;
 }
 
-/** In snapshots. */
+/** The state of a half message with a key, in snapshots. `outside`: it has not joined its waitlist. */
 const Place = { outside: 0, undecided: 1, held: 2 } as const;
 const COLUMNS = 3;
 
@@ -29,9 +29,10 @@ interface OfTopic {
   heldCount: number;
 }
 
-/** A collision of hashes only makes two keys share their waitlist. */
+/** The number of a message's waitlist within its topic. A collision of hashes only makes two keys share a waitlist. */
 const numberOf = ({ queueId, keyHash = 0 }: HalfMessage): number => queueId * 2 ** 32 + keyHash;
 
+/** The waitlists of all topics; part of the replicated state. A waitlist goes when its last transaction ends. */
 export class Waitlists {
   readonly #byTopic = new Map<number, OfTopic>();
   #heldCount = 0;
@@ -44,23 +45,26 @@ export class Waitlists {
     for (const { waitlists } of this.#byTopic.values()) yield* waitlists.values();
   }
 
-  /** The waitlist of its key, whether it has joined or not. */
+  /** The waitlist of the message's key, whether the message has joined it or not. */
   ofKey(half: HalfMessage): Waitlist | undefined {
     return half.keyHash === undefined ? undefined : this.#byTopic.get(half.topicId)?.waitlists.get(numberOf(half));
   }
 
-  /** The first of its waitlist; itself if it is in none. */
+  /** The first message of the waitlist that `half` has joined; `half` itself if it has joined none. */
   firstFor(half: HalfMessage): HalfMessage {
     return half.isWaitlisted === true ? (this.ofKey(half)?.halves[0] ?? half) : half;
   }
 
-  /** The number of held messages behind it, if it is the first of its waitlist; else 0. */
+  /** The number of held messages that wait for `half`, if it is undecided and the first of its waitlist; else 0. */
   heldUpBy(half: HalfMessage): number {
     const waitlist = this.ofKey(half);
     return waitlist?.halves[0] === half && half.isHeld !== true ? waitlist.heldCount : 0;
   }
 
-  /** The transactions that it can pass, the nearest last. It never passes a held one, nor those before that. */
+  /**
+   * The transactions before `half` that it can pass, the nearest last. It never passes a held one, nor those before
+   * that.
+   */
   passableBy(half: HalfMessage, max: number): HalfMessage[] {
     const halves = this.ofKey(half)?.halves ?? [];
     const end = Math.max(0, halves.lastIndexOf(half));
@@ -94,7 +98,7 @@ export class Waitlists {
     for (const [i, half] of [...staying, passing, ...passed].entries()) waitlist.halves[at - ahead.length + i] = half;
   }
 
-  /** @param half in a waitlist */
+  /** Records that a message is committed before its turn. @param half in a waitlist */
   hold(half: HalfMessage): void {
     if (half.isHeld === true) return;
     half.isHeld = true;
