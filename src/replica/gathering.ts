@@ -12,6 +12,8 @@ export const MAX_GATHER_MS = 16;
 const NEWEST_WEIGHT = 1 / 8;
 /** The fastest commit counts as this much slower after each group, so that it stands for the last few dozen groups. */
 const FASTEST_AGING = 1.02;
+/** After this many groups, the average of the leader's work begins anew. */
+const GROUPS_PER_AVERAGE = 128;
 
 /**
  * Decides whether the open write group waits for further entries, to save processor time.
@@ -24,6 +26,10 @@ const FASTEST_AGING = 1.02;
  * recent commit. If distant replicas or slow disks take longer than that work, no group waits. The wait ends after twice
  * that work, so groups shrink again when the leader is idle for more than half of its time.
  *
+ * A wait can feed itself: if senders do not await their answers, it brings more of them, and more work for each group.
+ * After a burst, a leader that is almost half idle would gather for ever. So the leader forgets its average work now
+ * and then, and gathers again only if groups that have not waited give it reason to.
+ *
  * For example, 32 senders keep a leader busy for 3 ms between groups of 9, and the fastest commit took 1 ms. The next
  * group closes with 24 entries, or 6 ms after the one before it. With replicas that are 5 ms away, it closes at once.
  */
@@ -33,6 +39,7 @@ export class Gathering {
   #busyAtCloseMs: number;
   /** The leader's average work from one group to the next. */
   #workMs = 0;
+  #averagedGroups = 0;
   #fastestCommitMs = Number.POSITIVE_INFINITY;
   #senders = 0;
 
@@ -47,6 +54,11 @@ export class Gathering {
     // Other work of a quiet leader adds up between two groups, and must not count for long.
     const workMs = Math.min(busyMs - this.#busyAtCloseMs, MAX_GATHER_MS);
     this.#workMs += (workMs - this.#workMs) * NEWEST_WEIGHT;
+
+    if (++this.#averagedGroups === GROUPS_PER_AVERAGE) {
+      this.#averagedGroups = 0;
+      this.#workMs = 0;
+    }
 
     this.#busyAtCloseMs = busyMs;
     this.#closedAtMs = nowMs;

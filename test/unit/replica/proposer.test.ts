@@ -172,6 +172,26 @@ describe('gathering', () => {
     expect(log.openBytes).toBe(0);
   });
 
+  test('a wait that only its own larger groups justify comes to an end', async () => {
+    // Eight entries arrive in each ms, whatever the answers take. They cost 0.6 ms, and a commit takes 1 ms.
+    const { clock, closed, state, proposer, send } = await afterRounds();
+    const groupsIn = async (durationMs: number): Promise<number> => {
+      const before = closed.length;
+      for (let ms = 0; ms < durationMs; ms++) {
+        state.busyMs += 0.6;
+        const sentIndex = closed.at(-1)?.meta.lastIndex ?? 0;
+        await send(8);
+        proposer.committed(sentIndex);
+        await clock.run(1);
+      }
+      return closed.length - before;
+    };
+
+    expect(await groupsIn(100)).toBeLessThan(60);
+    await groupsIn(400);
+    expect(await groupsIn(100)).toBe(100);
+  });
+
   test('the end of the leadership ends the wait', async () => {
     const { clock, proposer, send } = await afterRounds();
     await send(1);
