@@ -15,8 +15,8 @@ export interface Io {
   readonly random: Random;
   readonly disk: Disk;
   readonly net: Net;
-  /** The time that the event loop has spent outside of its waits for events. Missing: work takes no time. */
-  readonly busyMs?: () => number;
+  /** The time that the event loop has spent outside of its waits for events. */
+  readonly busyMs: () => number;
   /** Standard output, for the log. The simulator has none. */
   readonly output?: LineOutput;
   /** Missing: a thread of Node.js does it. The simulator has its own, since threads end at any time. */

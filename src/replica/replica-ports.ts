@@ -22,7 +22,7 @@ export interface ReplicaPorts {
   readonly clock: Clock;
   readonly scheduler: Scheduler;
   /** As in Io. */
-  readonly busyMs?: (() => number) | undefined;
+  readonly busyMs: () => number;
   readonly raft: RaftCore;
   readonly log: Log;
   readonly hardState: HardStateFile;

@@ -33,6 +33,8 @@ export class SimProcess implements Owner {
   /** Set it before start() to give the work of the process a duration. Each life then has its own `processor`. */
   hasProcessor = false;
   processor: Processor | null = null;
+  /** The part of its time that the process reports as work. It slows nothing, but lets a leader gather write groups. */
+  busyShare = 0;
   #held: SimEvent[] = [];
   #clock: SimClock | null = null;
 
@@ -83,6 +85,7 @@ export class SimProcess implements Owner {
       random: new SimRandom(this.#seeds.fork()),
       disk: this.#disk.mount(this) as Disk,
       net: this.#net.of(this) as Net,
+      busyMs: () => clock.monotonicMs() * this.busyShare,
       deriveKey: deriveKeyAtOnce,
     };
     this.#scheduler.schedule(this, 0, EventKind.world, () => main(io));

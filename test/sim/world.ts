@@ -38,6 +38,9 @@ const CONVERGENCE_MS = 30_000;
 const REPAIR_MS = 90_000;
 /** Membership changes are drawn by a separate generator, so that they don't shift the other draws of a seed. */
 const MEMBERSHIP_SALT = 0x6d656d62;
+/** The same holds for how busy the processes are. */
+const BUSY_SALT = 0x62757379;
+const BUSY_SHARES = [0, 0.6, 1, 1];
 const CLIENT_RESTART_MS = 300;
 const SETTLE_MS = 1_000;
 const HEALTHY_LINK = { cut: false, delayMs: 0, lossRate: 0, duplicateRate: 0 };
@@ -254,9 +257,11 @@ export class World {
 
   #process(name: string): SimProcess {
     const disk = new SimDisk(name, this.#scheduler);
-    return new SimProcess(this.#nextProcess++, name, this.#scheduler, this.#net, disk, (process, error) =>
+    const made = new SimProcess(this.#nextProcess++, name, this.#scheduler, this.#net, disk, (process, error) =>
       this.#crashed(process, error),
     );
+    made.busyShare = new Prng(this.#seed ^ BUSY_SALT).pick(BUSY_SHARES);
+    return made;
   }
 
   #groupOf(process: SimProcess): { readonly group: BrokerGroup; readonly replica: SimReplica } | null {
