@@ -43,7 +43,10 @@ export class ClusterAdminService {
     return this.#options.hooks.raftStatus();
   }
 
-  /** A user without permissions for a topic or group gets the same answer as for one that does not exist. */
+  /**
+   * The metrics of the last hour, for charts. A user without permissions for a topic or group gets the same answer as
+   * for one that does not exist.
+   */
   history(request: RequestBody<'history'>, session: Session): Answer<'history'> {
     const { access } = this.#context;
     const { group, topic } = request;
@@ -69,12 +72,14 @@ export class ClusterAdminService {
     });
   }
 
+  /** Removes another broker group, which an operator has given up, from this replica's routes. */
   dropRoute({ brokerName }: RequestBody<'routeDrop'>, asking: Asking): Answer<'routeDrop'> {
     this.#options.routes.dropGroup?.(brokerName);
     reportChange(this.#context, asking, 'group remove forced', { brokerName });
     return {};
   }
 
+  /** Hands the leadership over. A request that names another leader in `from` leaves this leader in place. */
   transfer({ target, from }: RequestBody<'raftTransfer'>, asking: Asking): Answer<'raftTransfer'> {
     const { role, replicaId } = this.#options.hooks.raftStatus();
     if (role === 'leader' && (from ?? replicaId) !== replicaId) return { target: replicaId };

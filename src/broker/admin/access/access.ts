@@ -30,7 +30,7 @@ import { shownAddress } from './identity.ts';
  */
 export type AccessMode = 'open' | 'observe' | 'enforce';
 
-/** Size at which a cache is cleared: the topics or groups of a user on one host, or all reported refusals. */
+/** Size at which a cache is cleared: the verdicts for one user on one host, or all reported refusals. */
 const MAX_REMEMBERED = 10_000;
 /** Equal refusals of a session are reported once within this time. */
 const SAME_MS = 60_000;
@@ -58,9 +58,10 @@ class Rights {
   readonly isSuper: boolean;
   /** Topics to which the session may send. Sends are the most frequent requests, and this saves most of their check. */
   readonly sendable = new Set<string>();
-  /** By topic. Each half message asks for it. */
+  /** The answers of hidesUnsent(), by topic. Every send of a half message needs one. */
   readonly #hidesUnsent = new Map<string, boolean>();
   readonly #rules: PermissionRules;
+  /** The actions that the rules allow, by the name of each resource that has been checked. */
   readonly #allowed: { readonly [K in ResourceKind]: Map<string, ActionBits> } = {
     Topic: new Map(),
     Group: new Map(),
@@ -101,7 +102,10 @@ class Rights {
     return this.#rules.readsAllTopics(this.host);
   }
 
-  /** Whether Pub comes from a wildcard, and a more specific entry denies Sub. */
+  /**
+   * Whether Pub comes from a wildcard, and a more specific entry denies Sub. For example, `Pub Topic:*` is allowed, and
+   * `Sub Topic:payroll` is denied. See Access.mayReadUnsent().
+   */
   hidesUnsent(topic: string): boolean {
     let isHidden = this.#hidesUnsent.get(topic);
     if (isHidden !== undefined) return isHidden;
@@ -135,12 +139,22 @@ const hostKeyOf = ({ address, identity }: Session): string => `${hostOf(address)
 /** A session, or the rights that it had at one time: see Access.pinned(). */
 export type Viewer = Session | Rights;
 
-/** Decides what sessions may do, by the permissions of their users. */
+/**
+ * Decides what sessions may do, by the permissions of their users. An *entry* is one permission of a user here, and a
+ * *need* is a resource with the actions of which a request must have one.
+ *
+ * The dispatcher (`../../handlers.ts`) calls refusal() for every request. Services call the other methods for needs
+ * that depend on stored data, and to filter their answers. There are two kinds:
+ *
+ *  - Methods that take an `operation` can refuse the request. They count and log that, also in the mode `observe`.
+ *  - The others, such as seesTopic() and mayRead(), only answer a question, and report nothing.
+ */
 export class Access {
   readonly mode: AccessMode;
   readonly #accounts: Accounts;
   readonly #clock: Clock;
   readonly #event: ReportEvent;
+  /** The rights that each session last looked up. forget() removes them. */
   readonly #rights = new Map<Session, Rights>();
   /** By user. A user's sessions on one host share their rights, so many connections need no more memory than one. */
   readonly #shared = new Map<string, UserRights>();
@@ -194,9 +208,11 @@ export class Access {
   }
 
   /**
-   * Checks a request that every process may repeat at its start.
-   * @param isInEffect the session may see what the request asks for, and that holds already
-   * @returns false: answer it, but propose nothing. The command could undo a change that comes in between
+   * Checks a request that every process of an application may repeat at its start, such as the creation of a topic. A
+   * process that finds the change already made needs no permission to make it.
+   * @param isInEffect the state already is as the request wants it, and the session may see that
+   * @returns false if the permission is missing, but not needed. Answer with success then, but propose nothing: the
+   *   command could undo another user's change that is applied before it
    * @throws LedgerError NO_PERMISSION
    */
   mayChange(session: Session, operation: OperationName, need: Need, isInEffect: boolean): boolean {
@@ -205,7 +221,10 @@ export class Access {
     return true;
   }
 
-  /** @returns the parts that the session may not send, with the reason for one of them; null if it may send all */
+  /**
+   * Checks Pub for each part of a send request. A part is one batch for one queue.
+   * @returns the reasons by the index of each refused part, and one of them; null if the session may send all parts
+   */
   refusalsToSend(
     session: Session,
     parts: readonly { readonly topic: string }[],
@@ -259,7 +278,7 @@ export class Access {
     return this.permits(session, onTopic(topic, 'Pub'));
   }
 
-  /** For a permission without which a request only does less. It reports nothing. */
+  /** Whether the session may use a permission: always, unless the mode is `enforce`. It reports no refusal. */
   permits(session: Session, need: Need): boolean {
     return this.mode !== 'enforce' || this.#rightsOf(session).allows(need);
   }
@@ -272,7 +291,10 @@ export class Access {
     return this.mode !== 'enforce' || (this.maySend(session, topic) && !this.#rightsOf(session).hidesUnsent(topic));
   }
 
-  /** As mayReadUnsent(), for a session with Pub. @returns why it may not; null if it may */
+  /**
+   * Like mayReadUnsent(), but it refuses a request about a transaction. The caller checks Pub itself.
+   * @returns why the request is refused; null if it is allowed
+   */
   unsentRefusal(session: Session, operation: OperationName, topic: string): string | null {
     if (this.mode === 'open' || !this.#rightsOf(session).hidesUnsent(topic)) return null;
 
@@ -296,7 +318,7 @@ export class Access {
     return this.#rightsOf(session).readsAllTopics();
   }
 
-  /** As allows(), but no wildcard counts. */
+  /** Like allows(), but only an entry with the full name of the resource counts, not one with a wildcard. */
   allowsByFullName(session: Session, need: Need): boolean {
     return this.#rightsOf(session).allowsByFullName(need);
   }
@@ -417,6 +439,8 @@ export class Access {
     if (operation !== 'route') return refusal;
     // The advice would undo a denial or a restriction to addresses, or open the messages of all topics.
     const rights = this.#rightsOf(session);
+    // The advice below is left out where following it would undo a denial or a restriction to addresses, or would open
+    // the messages of all topics.
     if (rights.denial(need) !== undefined || rights.allowsElsewhere(need) || isSharedTopic(need.name)) return refusal;
 
     // Any permission would show the topic, so the request does not say which one the client will need.
@@ -425,6 +449,7 @@ export class Access {
     return `${refusal}. ${toConsume}. A sender needs Pub: \`${update} --allow 'Pub ${resource}'\``;
   }
 
+  /** Whether an equal refusal was logged within SAME_MS. If not, it records that the caller logs this one. */
   #isReported(key: string): boolean {
     const nowMs = this.#clock.monotonicMs();
     const reportedMs = this.#reported.get(key);

@@ -12,7 +12,7 @@ const SALT_BYTES = 16;
 export interface UserTable {
   /** @returns undefined if the user does not exist or was deleted */
   get(name: string): UserRecord | undefined;
-  /** A part of the same record, for a table in which get() takes time or memory. */
+  /** The record without its permissions, for a table in which get() takes time or memory. */
   credentials?(name: string): Credentials | undefined;
 }
 
@@ -30,12 +30,16 @@ export interface SigningPasswords {
   readonly reason: string;
 }
 
+/** The decrypted passwords of a user. `encrypted` is their stored form, by which a change is noticed. */
 interface OpenedPasswords {
   encrypted: string;
   passwords: readonly string[];
 }
 
-/** The users that can log in at this broker. */
+/**
+ * The users that can log in at this broker: the replicated ones, and the super user `admin` of its own configuration.
+ * `Logins` gets their credentials from here, and `Access` their permissions.
+ */
 export class Accounts {
   readonly #users: UserTable;
   readonly #admin: () => UserRecord | null;
@@ -43,8 +47,8 @@ export class Accounts {
   readonly #signingKey: SigningKey | null;
   readonly #originKeys: readonly string[];
   /**
-   * By the user's name. Opening a password takes a key exchange, and a gateway asks for each of its users every few
-   * seconds.
+   * By the user's name. Decrypting a password takes a key exchange, and the gateway for RocketMQ's clients asks for
+   * each of its users every few seconds.
    */
   readonly #opened = new BoundedMap<string, OpenedPasswords>(StateLimits.maxUsers);
 
@@ -75,12 +79,16 @@ export class Accounts {
     return this.#admin() !== null;
   }
 
-  /** See the response of userList. */
+  /** The public key with which administrators encrypt passwords for RocketMQ's clients; empty if there is none. */
   get passwordKey(): string {
     return this.#signingKey?.publicKey ?? '';
   }
 
-  /** Whether a broker says that its client has this address. */
+  /**
+   * A broker's gateway logs in on behalf of its client, and names the client's address, on which permissions can
+   * depend. This checks that the address comes from a broker of this cluster.
+   * @param clientFirst the first SCRAM message of the login, to which the proof is bound
+   */
   provesOrigin({ address, proof }: { readonly address: string; readonly proof: string }, clientFirst: string): boolean {
     return this.#originKeys.some((key) => isProven(key, address, clientFirst, proof));
   }
@@ -117,7 +125,10 @@ export class Accounts {
     };
   }
 
-  /** A user without passwords here gets no hint, and the log gets the reason. */
+  /**
+   * The clear passwords with which a gateway checks the signature of a RocketMQ client. If there are none, `reason`
+   * says why. It is for the log only: the client must not learn whether the user exists.
+   */
   signingPasswords(name: string): SigningPasswords {
     const user = this.credentials(name);
     const none = (reason: string): SigningPasswords => ({ passwords: [], reason });

@@ -1,4 +1,7 @@
-/** What a batch needs besides Pub on its topic. */
+/**
+ * The permissions that a batch needs besides Pub on its topic: for a half message, and for jobs that wait for other
+ * jobs (`after`). They depend on the batch's contents, so sends and moves check them once the batch is verified.
+ */
 import { onTopic } from '../../../protocol/access/actions.ts';
 import { topicsOfAfter } from '../../../protocol/after-list.ts';
 import { findMessageProperty } from '../../../protocol/batch-keys.ts';
@@ -11,7 +14,7 @@ import type { Session } from '../../requests/session.ts';
 import type { Access } from './access.ts';
 
 const AFTER = Buffer.from(Property.after);
-/** Of all different lists of parts in one batch, once they are inflated. They are read in one turn. */
+/** Limit for all different `after` lists of one batch together, once inflated. They are read in one turn. */
 const MAX_LIST_BYTES = 16 * 1024 * 1024;
 
 /** @param batch has passed checkBatch() @returns null if the session may store it */
@@ -24,7 +27,8 @@ export function batchRefusal(
 ): LedgerError | null {
   if (access.isUnrestricted(session)) return null;
 
-  // No check would reach this producer, so a transaction whose outcome is lost would be rolled back.
+  // A transaction check contains its message, so a producer that may not read it would get no checks. A transaction
+  // whose outcome is lost would then be rolled back.
   const refusal =
     (batchFlags(batch, 0) & BatchFlag.half) === 0 ? null : access.unsentRefusal(session, operation, topic);
   if (refusal !== null) return new LedgerError('NO_PERMISSION', refusal);
@@ -34,7 +38,10 @@ export function batchRefusal(
   return mayWait ? partsRefusal(access, session, operation, batch) : null;
 }
 
-/** A job's worker reads the results of its parts with its own permissions, and its state tells when they end. */
+/**
+ * The sender of a job needs Pub or Sub on the topics of the job's parts. Otherwise it could spy on other users' jobs:
+ * the worker reads the parts' results with its own permissions, and the job's state reveals when the parts end.
+ */
 function partsRefusal(
   access: Access,
   session: Session,

@@ -25,11 +25,11 @@ import type { BrokerContext } from '../../context.ts';
 import type { Session } from '../../requests/session.ts';
 import { topicIdOf } from '../topics/state/topics.ts';
 
-/** All but those for monitoring. */
+/** The actions that let a user work with a topic or group: all but those for monitoring. */
 const WORKING: readonly Action[] = ['Pub', 'Sub', 'Create', 'Update', 'Delete'];
 const READING: readonly Action[] = ['Sub'];
 
-/** They act as a consumer of a group, and so can stop its other consumers or take the queue of their retries. */
+/** Operations of a group's consumers. With them, a user can stop the other consumers or take the queue of retries. */
 const CONSUMING: ReadonlySet<OperationName> = new Set([
   'groupJoin',
   'groupHeartbeat',
@@ -39,7 +39,7 @@ const CONSUMING: ReadonlySet<OperationName> = new Set([
   'pop',
   'popHeartbeat',
 ]);
-/** They take part in a group without consuming, as the sender of a job queue does. */
+/** Operations that use a group without consuming, as the sender of a job queue does. */
 const TAKING_PART: ReadonlySet<OperationName> = new Set([
   'groupResetOffset',
   'groupSkip',
@@ -54,8 +54,9 @@ const TAKING_PART: ReadonlySet<OperationName> = new Set([
   'jobUrgentCheck',
   'jobRetriesRun',
 ]);
+/** Operations that move or delete a group's offsets. */
 const MOVING_OFFSETS: ReadonlySet<OperationName> = new Set(['groupResetOffset', 'groupSkip', 'groupDelete']);
-/** They change a group for all its topics. */
+/** Operations that change a group for all its topics. */
 const STEERING: ReadonlySet<OperationName> = new Set([
   'groupSettingsSet',
   'groupPause',
@@ -63,9 +64,9 @@ const STEERING: ReadonlySet<OperationName> = new Set([
   'groupEndWait',
   'dropsClear',
 ]);
-/** They change a group for the topic that they name. */
+/** Operations that change a group for the one topic that they name. */
 const LIMITING: ReadonlySet<OperationName> = new Set(['groupLimit', 'groupFairLimit', 'groupFair', 'groupKeyLimit']);
-/** They show no retry or dead letter, or check each one that they show. */
+/** Operations that show no retry or dead letter, or whose service checks each one that it shows. */
 const SELF_CHECKING: ReadonlySet<OperationName> = new Set([
   'pull',
   'messageGet',
@@ -78,7 +79,7 @@ const SELF_CHECKING: ReadonlySet<OperationName> = new Set([
   'groupLag',
   'jobQueueHealth',
 ]);
-/** They act as a consumer, too. They record progress, and show no message. */
+/** Further operations of consumers. They record what has become of messages, and show none. */
 const SETTLING: ReadonlySet<OperationName> = new Set([
   'offsetCommit',
   'groupRelease',
@@ -127,7 +128,11 @@ export function letterTopicsOf(operation: OperationName, request: unknown): read
   return SELF_CHECKING.has(operation) || SETTLING.has(operation) ? NONE : [topic];
 }
 
-/** The checks for one request. Each returns why the request is refused, or null if it is allowed. */
+/**
+ * The checks for one request. The dispatcher runs refusal() unless the session is unrestricted. `LetterChecks` and the
+ * services that show or move *letters*, meaning retries and dead letters here, run the others. Each check returns why
+ * the request is refused, or null if it is allowed.
+ */
 export class GroupAccess {
   readonly #context: BrokerContext;
   readonly #session: Session;
@@ -139,7 +144,7 @@ export class GroupAccess {
     this.#operation = operation;
   }
 
-  /** For the groups that the request changes. */
+  /** Checks a request against the topics of the consumer group that it names. */
   refusal(request: unknown): string | null {
     const operation = this.#operation;
     const { group, topic, limit, isTrial } = request as Naming;
@@ -165,7 +170,7 @@ export class GroupAccess {
     return this.#firstMissing(this.#topicsOf(group), OFFSET_ACTIONS) !== undefined;
   }
 
-  /** For one message in a topic of retries or dead letters. */
+  /** Checks the access to one retry or dead letter: it needs Sub on the message's origin. */
   letterRefusal(topic: string, origin: Origin): string | null {
     const group = ownerOfTopic(topic) as string;
     const isRetry = isRetryTopic(topic);
@@ -178,15 +183,17 @@ export class GroupAccess {
     return this.#check(need, `A retry or dead letter of consumer group ${group} needs Sub on its own topic`);
   }
 
-  /** For a retry or dead letter whose origin cannot be looked up. */
+  /** Checks the access to a letter whose origin cannot be looked up: it needs Sub on one of the group's topics. */
   anyLetterRefusal(group: string): string | null {
     const [first] = this.#topicsOf(group);
     return first === undefined ? this.#unlessNamed(group, 'the group reads no topic') : this.#onOne(group, READING);
   }
 
   /**
-   * For all retries or all dead letters of a group. Those that arrive meanwhile come from the group's topics.
-   * @param topic from letterTopicsOf() @param origins of the messages that it has now
+   * Checks the access to all retries or all dead letters of a group. That needs a permission on each origin, and on
+   * each topic of the group, because letters from these can arrive before the request is applied.
+   * @param topic from letterTopicsOf()
+   * @param origins of the messages that the topic has now
    */
   lettersRefusal(topic: string, origins: readonly Origin[]): string | null {
     const group = ownerOfTopic(topic) as string;
@@ -198,18 +205,23 @@ export class GroupAccess {
     return refusal ?? (origins.includes(undefined) ? this.letterRefusal(topic, undefined) : null);
   }
 
-  /** The retries of discarded transactions have the origins of their messages, which can be any topics. */
+  /**
+   * Whether the group reads the topic of discarded transactions, and the user may read it. Such a group's retries have
+   * the origins of the discarded messages, which can be any topics, so Sub on the origin is not asked of it.
+   */
   #consumesDiscarded(group: string): boolean {
     const isAllowed = this.#allows(onTopic(DISCARDED_HALF_MESSAGES_TOPIC, READING));
     return isAllowed && [...this.#topicsOf(group)].includes(DISCARDED_HALF_MESSAGES_TOPIC);
   }
 
+  /** Requires one of the actions on at least one topic of the group, or an entry with the group's full name. */
   #takingPart(group: string, actions: readonly Action[] = WORKING): string | null {
     const foreign = this.#firstUnlessOneAllows(group, actions);
     if (foreign === null) return this.#steering(group, this.#queueElsewhere(group));
     return this.#steering(group, [foreign], actions);
   }
 
+  /** Requires one of the actions on each of these topics, or an entry with the group's full name. */
   #steering(group: string, topics: Iterable<string>, actions: readonly Action[] = WORKING): string | null {
     const missing = this.#firstMissing(topics, actions);
     if (missing === undefined || this.#isNamed(group)) return null;
@@ -218,6 +230,7 @@ export class GroupAccess {
     return this.#check(missing, cause);
   }
 
+  /** Checks the topics of retries and dead letters in which the request records progress. */
   #settling({ topic, offsets, queues }: Naming): string | null {
     const topics = topic === undefined ? (offsets ?? queues ?? []) : [{ topic }];
     for (const each of topics) {
@@ -233,18 +246,23 @@ export class GroupAccess {
     return null;
   }
 
+  /** Requires one of the actions on at least one topic of the group. The group's full name is no substitute. */
   #onOne(group: string, actions: readonly Action[]): string | null {
     const foreign = this.#firstUnlessOneAllows(group, actions);
     return foreign === null ? null : this.#onEach(group, [foreign], actions);
   }
 
+  /** Requires one of the actions on each of these topics. The group's full name is no substitute. */
   #onEach(group: string, topics: Iterable<string>, actions: readonly Action[]): string | null {
     const missing = this.#firstMissing(topics, actions);
     const cause = `Consumer group ${group} has offsets, retries or dead letters of that topic`;
     return missing === undefined ? null : this.#check(missing, cause);
   }
 
-  /** @returns null if the user has one of the actions on one of the group's topics, or the group has none */
+  /**
+   * @returns the group's first topic, for the text of a refusal; null if the user has one of the actions on one of the
+   *   group's topics, or the group has no topic
+   */
   #firstUnlessOneAllows(group: string, actions: readonly Action[]): string | null {
     let first: string | null = null;
     for (const topic of this.#topicsOf(group)) {
@@ -268,7 +286,9 @@ export class GroupAccess {
     return refusal === null ? null : `${refusal}. ${cause}`;
   }
 
-  /** For letters whose origin could be any topic. */
+  /**
+   * For letters whose origin could be any topic: requires Sub on all topics, or an entry with the group's full name.
+   */
   #unlessNamed(group: string, cause: string): string | null {
     if (this.#context.access.readsAllTopics(this.#session) || this.#isNamed(group)) return null;
 
@@ -281,9 +301,10 @@ export class GroupAccess {
   }
 
   /**
-   * A broker group does not know what a consumer group reads in the others. But the group of a job queue has the name
-   * of its topic, and would find the pause or the settings of another user here when the queue is moved.
-   * @returns that topic, if the cluster has it and the group reads nothing here
+   * A broker group does not know what a consumer group reads in other broker groups, so any user could pause or
+   * configure it here. If the job queue were then moved here, its workers would find that pause. But the group of a job
+   * queue has the name of its topic, so that topic is checked instead.
+   * @returns the topic with the group's name, if the cluster has one and the group reads nothing here
    */
   #queueElsewhere(group: string): readonly string[] {
     const { foreignTopics, topics } = this.#context.state;

@@ -11,7 +11,10 @@ export interface Identity {
   readonly tls: TlsPeer | undefined;
   /** Address of the client, if the connection is that of a gateway which logged in for it. */
   readonly origin?: string;
-  /** Set if the gateway shares this login among all hosts of a scope, of which `origin` is one. See scopeOf(). */
+  /**
+   * Set if the gateway shares this login among all hosts that the user's permissions treat like `origin`. It names that
+   * set of hosts: see scopeOf() in `protocol/access/permission-rules.ts`.
+   */
   readonly scope?: string;
 }
 
@@ -19,7 +22,7 @@ export interface Identity {
 export const shownAddress = (address: string, identity: Identity | null): string =>
   identity?.scope === undefined ? address : `${address} and others`;
 
-/** Whether the login would still succeed. */
+/** Whether the login would still succeed with the user's current record. */
 export function isStillValid({ storedKey, tls }: Identity, user: Credentials | undefined): boolean {
   if (user?.enabled !== true) return false;
   return storedKey === null

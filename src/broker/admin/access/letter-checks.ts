@@ -10,7 +10,7 @@ import type { LetterOrigins } from '../../streams/retries/letter-origins.ts';
 import { queueKey } from '../topics/state/topics.ts';
 import { GroupAccess, letterTopicsOf } from './group-access.ts';
 
-/** Messages in a topic of retries or dead letters. The offsets are plain, and `to` is not included. */
+/** A range in a topic of retries or dead letters. The offsets are without the shift, and `to` is not included. */
 interface Span {
   readonly topic: string;
   readonly from: number;
@@ -19,6 +19,11 @@ interface Span {
 
 type Offsets = readonly { readonly topic: string; readonly offset: number }[];
 
+/**
+ * Keeps a user from reading, skipping or deleting the retries and dead letters of other users' topics. The dispatcher
+ * calls begin() for each request of a restricted session, and delays the handler until the check has passed. This class
+ * finds the origins of the affected messages, and `GroupAccess` judges them.
+ */
 export class LetterChecks {
   readonly #context: BrokerContext;
   readonly #origins: LetterOrigins;
@@ -51,7 +56,10 @@ export class LetterChecks {
     return spans.length === 0 ? null : this.#checkSpans(groups, spans);
   }
 
-  /** The dead letters that these copies would mark. The send itself refuses the other parts. */
+  /**
+   * The dead letters that a `sendRetries` would mark as retried. Parts that are damaged, or whose group the user may
+   * not use, are left out: the send itself refuses them.
+   */
   #retried(session: Session, { parts }: RequestBody<'sendRetries'>, raw: Uint8Array): Span[] {
     const { access, state } = this.#context;
     const spans: Span[] = [];
@@ -69,7 +77,7 @@ export class LetterChecks {
     return spans;
   }
 
-  /** The retries that a commit would skip or repeat, if some of them can come from a topic of other users. */
+  /** The retries that a commit would skip or repeat. None need a check unless the group is shared with other users. */
   #passed(groups: GroupAccess, group: string, offsets: Offsets): Span[] {
     const { state } = this.#context;
     const topic = retryTopicOf(group);

@@ -59,7 +59,10 @@ export interface LoginConnection {
   readonly forwarded?: Pick<Identity, 'origin' | 'scope'>;
 }
 
-/** Checks who connects. Clients get the same answer for every failed login; the log has the reason. */
+/**
+ * Checks who connects: by password (SCRAM, which takes two messages) or by client certificate. The gateway calls
+ * begin() with the client's `hello`. Clients get the same answer for every failed login; the log has the reason.
+ */
 export class Logins {
   readonly #accounts: Accounts;
   readonly #mode: AccessMode;
@@ -76,12 +79,15 @@ export class Logins {
     this.#knowledge = knowledge;
   }
 
-  /** If not, a login that fails now may succeed later. */
+  /** Whether this broker's copy of the users is complete. If not, a login that fails now may succeed later. */
   get knowsUsers(): boolean {
     return this.#knowledge.isComplete;
   }
 
-  /** Whether the cluster has users, and this broker refuses even their right passwords because it has just started. */
+  /**
+   * Whether this broker refuses even right passwords, because it has just started and may not know the current users.
+   * The health check reports it as not ready meanwhile.
+   */
   get areDelayed(): boolean {
     return this.#mode !== 'open' && this.#knowledge.isAwaited;
   }
@@ -92,7 +98,7 @@ export class Logins {
   }
 
   /**
-   * @returns null if the login failed already.
+   * @returns an open login for a password, the identity for a certificate; null if the login failed already
    * @throws LedgerError BAD_REQUEST for a malformed message or an unknown mechanism
    */
   begin(auth: Auth, connection: LoginConnection): OpenLogin | Identity | null {
@@ -147,6 +153,7 @@ export class Logins {
     }
   }
 
+  /** The connection as it counts if a broker's gateway logs in for a client: with that client's address. */
   #forwarded(connection: LoginConnection, origin: NonNullable<Auth['origin']>, data: string): LoginConnection {
     if (!this.#accounts.provesOrigin(origin, data)) {
       throw new LedgerError(

@@ -23,9 +23,11 @@ export class Revocation implements Lifecycle {
   readonly #context: BrokerContext;
   readonly #accounts: Accounts;
   readonly #parked: readonly ParkedRequests[];
+  /** The open sessions of each user. */
   readonly #byUser = new Map<string, Set<Session>>();
   /**
-   * Sessions that wait for their check, with the reason for their end; null: only their parked requests are checked.
+   * Sessions whose user has changed, until #work() reaches them. The value is the reason to close the session; null:
+   * its login is still valid, and only its parked requests are checked.
    */
   readonly #due = new Map<Session, string | null>();
   #isWorking = false;

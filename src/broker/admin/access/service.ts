@@ -21,7 +21,10 @@ const PAGE_BYTES = 128 * 1024;
 
 const TOO_MANY_USERS = `the cluster has ${StateLimits.maxUsers} users, which is the maximum, with the deleted ones: create the user under the name of a deleted one, or let programs share a user`;
 
-/** Handles administrators' requests about users. */
+/**
+ * Handles administrators' requests about users (`ledgermq user`). Each broker group stores all users of the cluster.
+ * The client sends a changed record to each group, and `UserReconciler` repairs a group that has missed it.
+ */
 export class UserService {
   readonly #context: BrokerContext;
   readonly #accounts: Pick<Accounts, 'haveAdmin' | 'passwordKey'>;
@@ -45,7 +48,8 @@ export class UserService {
   }
 
   /**
-   * Adds the passwords that stay.
+   * The complete record to store. The client does not send the passwords that stay, but names them by their index in
+   * the stored record (`kept`), so that it need not read their keys.
    * @throws LedgerError BAD_REQUEST; USER_CONFLICT if this group has another record than the client saw
    */
   #whole({ user, kept, keptFrom }: RequestBody<'userPut'>): UserRecord {

@@ -9,7 +9,7 @@ type Known = Pick<TopicRecord, 'incarnation' | 'version' | 'placement'>;
 const ANY_CHANGE = ['Create', 'Update', 'Delete'] as const;
 
 /**
- * Permissions for a topic's record that a client sends. Other broker groups apply it when they hear of it by gossip,
+ * The permissions for a client's `topicPut`. Other broker groups apply its record when they hear of it by gossip,
  * and they drop their queues if it does not name them. So it needs Delete if it ends queues anywhere, whatever it
  * changes here.
  * @param verdict what the record changes in this group
@@ -24,7 +24,7 @@ export function needsOfRecord(
   route: TopicRoute | undefined,
 ): readonly [Need, ...Need[]] {
   const { name } = record;
-  // Changes nothing.
+  // The record changes nothing here.
   if (verdict === 'done') return [onTopic(name, ANY_CHANGE)];
   if (record.deleted || !isPlaced(record, brokerName)) return [onTopic(name, 'Delete')];
   if (verdict !== 'make' && verdict !== 'change') return [onTopic(name, ANY_CHANGE)];
@@ -33,7 +33,7 @@ export function needsOfRecord(
   return endsOthers(record, here === null ? heard : [here, ...heard]) ? [change, onTopic(name, 'Delete')] : [change];
 }
 
-/** Whether the record ends queues that another group has, or takes the place of another topic of the name. */
+/** Whether the record deletes the queues of another broker group, or replaces another topic of the same name. */
 function endsOthers(record: TopicRecord, known: readonly Known[]): boolean {
   const same = known.filter(({ incarnation }) => incarnation === record.incarnation);
   // A later version of a topic that this group has not heard of: what it changes is unknown.

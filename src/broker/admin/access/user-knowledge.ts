@@ -28,8 +28,8 @@ export class UserKnowledge {
   }
 
   /**
-   * Whether users must wait until this broker knows more. Bounded, since clients need it even if all other groups are
-   * down.
+   * Whether logins must wait, because a deleted user could still log in. The wait ends after MAX_WAIT_MS, since clients
+   * need this broker even if all other broker groups are down.
    */
   get isAwaited(): boolean {
     return !this.#hasWaited && !this.isComplete;

@@ -8,14 +8,16 @@ import type { FirstCatchUp } from './first-catch-up.ts';
 
 export type ClusterUsers = Pick<ClusterGossip, 'shareUsers' | 'mayLackUsers'>;
 
-/** Proposals in flight. Further records come again with the next exchange. */
+/** Maximum number of proposals in flight. Further records are dropped: gossip brings them again. */
 const MAX_PROPOSED = 256;
 
 /** Updates a group that was away while users changed: its leader proposes the newer records that other groups have. */
 export class UserReconciler implements Lifecycle {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
+  /** The names of the users whose proposals are in flight. */
   readonly #proposed = new Set<string>();
+  /** The last proposal failed because the table of users is full. */
   #wasFull = false;
 
   /** @param catchUp before it is done, this replica may have older users than its group */

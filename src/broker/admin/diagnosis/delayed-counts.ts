@@ -15,9 +15,10 @@ export interface DelayedCount {
 }
 
 /**
- * Counts the delayed sends of all topics. Every replica keeps a tally as it applies the log. A snapshot has none, and
- * timers are indexed only by time. So the first question after a restore reads the topic of each timer from the log, as
- * `../../streams/retries/retry-counts.ts` does.
+ * Counts the delayed messages of each topic, for the counts and the health of job queues, and for moves. Every replica
+ * updates a tally as it applies the log. But a snapshot has no tally, and timers are indexed only by time. So the first
+ * request after a restore starts a recount, which reads the topic of each timer from the log.
+ * `../../streams/retries/retry-counts.ts` does the same for retries.
  */
 export class DelayedCounts {
   readonly #context: BrokerContext;
@@ -33,7 +34,7 @@ export class DelayedCounts {
     const { clock, state } = this.#context;
     if (!state.timers.sends.isComplete) await within(clock, MAX_WAIT_MS, this.#recount());
 
-    // An incomplete tally may have the end of a timer without its begin.
+    // An incomplete tally may have subtracted a delivered timer that it never added, and so be negative.
     const { byTopicId, isComplete } = state.timers.sends;
     return { byTopicId: new Map([...byTopicId].filter(([, messages]) => messages > 0)), isComplete };
   }
@@ -59,11 +60,12 @@ export class DelayedCounts {
   async #readTimers(): Promise<void> {
     const { leadership, scheduler, state } = this.#context;
     const { cancelled } = state.timers;
-    // The question may come from a callback of apply, and the moment must lie between two entries.
+    // The caller may run within apply, but the recount must begin between two entries.
     await scheduler.pause('request');
     if (!leadership.ready) return;
 
-    // Apply enters later cancellations in the tally, so each batch counts with those that it had at this moment.
+    // Apply subtracts later cancellations from the new tally. So the recount must subtract only those that a batch has
+    // now, or they would count twice.
     const tally = state.timers.restartSendTally();
     const cancelledSince = new Map<number, number>();
     cancelled.onChange = (position, rows): void =>

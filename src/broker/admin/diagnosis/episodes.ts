@@ -9,7 +9,11 @@ export interface Episode<T> {
   readonly last: T;
 }
 
-/** The current episode of each key. At the limit, the one that has been quiet for longest is dropped. */
+/**
+ * Remembers recent events, such as refusals, so that a diagnosis can say how often and since when they occur. The
+ * events of one key form an episode until they pause for `quietMs`. With MAX_DIAGNOSED keys, the episode that has been
+ * quiet for longest is dropped.
+ */
 export class Episodes<T> {
   readonly #clock: Clock;
   readonly #quietMs: number;

@@ -16,8 +16,11 @@ export interface Subscription {
 interface Watched {
   readonly tagHashes: readonly number[];
   readonly sql: string | undefined;
+  /** The names behind `tagHashes`; empty until named() has got them. */
   tags: readonly string[];
+  /** Monotonic time of the last pull or pop with this filter. */
   usedMs: number;
+  /** Messages that the filter has skipped before its first match. */
   skipped: number;
   /** When it skipped its first message. */
   skippedMs?: number;
@@ -30,8 +33,9 @@ const isFor = ({ tagHashes, sql }: Watched, asked: Subscription): boolean =>
   tagHashes.every((hash, i) => hash === asked.tagHashes[i]);
 
 /**
- * The filter that each consumer group last used for each topic, and whether it has matched. Filters beyond the limit
- * are not watched.
+ * The filter that each consumer group last used for each topic, and whether it has ever matched. With this, the
+ * diagnosis finds a group that gets no messages because of a wrong tag or expression. At most MAX_DIAGNOSED filters are
+ * watched, and further ones are ignored.
  */
 export class FilterWatch {
   readonly #clock: Clock;
@@ -43,7 +47,7 @@ export class FilterWatch {
     this.#clock = clock;
   }
 
-  /** Called for each pull and pop. Another filter than before begins with no count. */
+  /** Called for each pull and pop. If the group has changed its filter, the counts begin again. */
   asked(subscription: Subscription): void {
     const { group, topic, tagHashes, filter: sql } = subscription;
     const known = this.#watched.get(group)?.get(topic);
@@ -58,7 +62,10 @@ export class FilterWatch {
     this.#size++;
   }
 
-  /** @param tags of any of the group's filters */
+  /**
+   * Learns the names of tags from a join or a pop, so that a diagnosis can show them. Filters have only their hashes.
+   * @param tags the tags of any of the group's filters
+   */
   named(group: string, tags: readonly string[] | undefined): void {
     if (tags === undefined) return;
     for (const watched of this.#watched.get(group)?.values() ?? []) {
@@ -67,7 +74,7 @@ export class FilterWatch {
     }
   }
 
-  /** @param examined number of messages that a read has covered */
+  /** Called after each read for a pull or pop. @param examined number of messages that the read has covered */
   read(subscription: Subscription, examined: number, hasMatched: boolean): void {
     const watched = this.#watched.get(subscription.group)?.get(subscription.topic);
     if (watched === undefined || watched.hasMatched || !isFor(watched, subscription)) return;

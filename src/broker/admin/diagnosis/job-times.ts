@@ -1,5 +1,6 @@
 /*
- * How long popped messages wait and take. Each delivery or range of acknowledgements costs one observation, whatever
+ * Feeds the metrics of how long jobs wait in their queue, and how long their handlers take. The pop service calls these
+ * functions. Each delivery or range of acknowledgements costs one observation in a histogram, whatever
  * its size.
  */
 
@@ -10,8 +11,9 @@ import type { ReadResult } from '../../streams/pull/pull-result.ts';
 type Context = Pick<BrokerContext, 'metrics' | 'replica'>;
 
 /**
- * The batch in the middle stands for all messages of the delivery. A retry has waited by intent, so it is only counted.
- * The wait of a returned message was noted at its first delivery.
+ * Records how long the jobs of a delivery have waited. The batch in the middle stands for all of them. A retry has
+ * waited on purpose, so it is only counted. The wait of a job that a worker has returned was recorded at its first
+ * delivery.
  */
 export function noteDelivery(
   { metrics, replica }: Context,
@@ -27,8 +29,8 @@ export function noteDelivery(
 }
 
 /**
- * A consumer has acknowledged messages, or reported their failure. The checkpoint knows its start, also after a change
- * of leader.
+ * Records the handling time of jobs that a worker has acknowledged or reported as failed. The time of their delivery
+ * comes from the checkpoint, so it is also known after a change of leader.
  */
 export function noteAttemptEnd(
   { metrics, replica }: Context,

@@ -9,8 +9,10 @@ const keyOf = ({ tagHashes, filter = '' }: Filter): string =>
   `${[...new Set(tagHashes)].sort((a, b) => a - b).join()} ${filter}`;
 
 /**
- * The filter with which each self-assigned member has last pulled each of its topics. Such members name no filters when
- * they join, so a group cannot refuse one that differs.
+ * Lets the diagnosis find members of one group that read a topic with different filters, and so skip each other's
+ * messages. Usually the join of such a member is refused. But self-assigned members (RocketMQ's classic clients, which
+ * share out the queues themselves) name no filters when they join. So this class remembers the filter of each such
+ * member's last pull of each topic, until the member leaves.
  */
 export class MemberFilters {
   readonly #byMember = new WeakMap<MemberState, Map<string, Filter>>();

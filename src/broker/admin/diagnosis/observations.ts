@@ -11,20 +11,25 @@ import { Episodes } from './episodes.ts';
 import { FilterWatch } from './filter-watch.ts';
 import { MemberFilters } from './member-filters.ts';
 
-/** A producer that is throttled tries again within seconds. */
+/** These three are the pauses that end an episode. A producer that is throttled tries again within seconds. */
 const THROTTLED_QUIET_MS = 30_000;
 /** A worker pops again within this time, unless all its handlers are slow. */
 const UNFAIR_QUIET_MS = 60_000;
-/** As long as dead letters count as new. */
+/** A failure is reported for as long as a dead letter counts as new. */
 const FAILED_QUIET_MS = 600_000;
 
-/** What the services of a leader record for a diagnosis. This is only its memory, and no request depends on it. */
+/**
+ * What the services have seen that may explain a problem. `DiagnosisService`, the health of job queues, metrics and the
+ * texts of refusals read it. It is in memory only, and never decides whether a request succeeds. Nearly all of it is
+ * dropped when the leadership ends.
+ */
 export class Observations implements Lifecycle {
   readonly filters: FilterWatch;
   memberFilters = new MemberFilters();
+  /** Counts of the handlers' attempts, for the health of job queues and streams. */
   attempts: AttemptTable = new AttemptTable();
   readonly refusals: RefusalTable;
-  /** By consumer group and topic. */
+  /** The errors that consumers have reported, by consumer group and topic. */
   readonly handlerErrors: Episodes<Omit<HandlerError, 'agoMs'>>;
   /** Sends that a quota has refused. */
   readonly throttled: Episodes<{ readonly topic: string; readonly cause: string }>;
@@ -32,18 +37,18 @@ export class Observations implements Lifecycle {
   readonly discarded: Episodes<{ readonly topicId: number; readonly producerGroup: string }>;
   /** Consumer groups that have got dead letters. */
   readonly deaths: Episodes<string>;
-  /** Pops of fair groups that were served in order by queue. */
+  /** Pops of fair groups that were served without fairness, because their consumers ask for order by queue. */
   readonly unfair: Episodes<{ readonly group: string; readonly topic: string }>;
-  /** Lasting faults that are logged once. */
+  /** Lasting faults that have been logged. Only the first event of an episode is written to the log. */
   readonly warned: Episodes<null>;
   readonly skipped = new SkippedStarts();
-  /** The last result of BacklogWatch. */
+  /** The backlogs that `BacklogWatch` has last found to be old. */
   oldBacklogs: readonly OldBacklog[] = [];
   /** Why the last check of retention did not trim the log; null: it did, or there was none. */
   retentionWait: Wait | null = null;
   /** Retention is copying messages for a trim. */
   isRelocating = false;
-  /** Its last trim was a step, so more copies follow. */
+  /** Retention's last trim was only a step towards its target, so more copies follow. */
   isStepping = false;
   /** At their last measurement, the disks had no room for pops. */
   disksStopWorkers = false;

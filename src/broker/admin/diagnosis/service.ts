@@ -33,7 +33,7 @@ import { partlyReadTopics } from '../../streams/groups/subscribers.ts';
 
 /** A local transaction may outlast its first check. It counts as unanswered this long after that check. */
 const UNANSWERED_MS = 30_000;
-/** A quota that delays one burst works as intended. */
+/** Throttling is reported once it has lasted this long: a quota that delays one burst works as intended. */
 const THROTTLED_MS = 3_000;
 /** A drop is reported for this long, unless an operator clears it. */
 const RECENT_DROP_MS = 7 * 24 * 3_600_000;
@@ -41,10 +41,15 @@ const RECENT_DROP_MS = 7 * 24 * 3_600_000;
 /** The transactions of one producer group in one topic. */
 interface Tally {
   open: number;
+  /** Open transactions that have had a check, or are overdue. */
   checked: number;
+  /** Those that are open UNANSWERED_MS after their first check, or after their start if they hold up others. */
   overdue: number;
+  /** Committed messages that wait behind the transactions in `checked`. */
   held: number;
+  /** Transactions that were recently rolled back after their last check. */
   discarded: number;
+  /** Age of the oldest transaction in `checked`. */
   oldestMs: number;
 }
 
@@ -56,7 +61,11 @@ export interface DiagnosisSources {
   readonly popConsumers: Pick<ConsumerRegistry, 'groups' | 'of'>;
 }
 
-/** Reports what keeps messages from their consumers. The dashboard makes its findings from that. */
+/**
+ * Answers the request `diagnose`: what keeps messages from their consumers in this broker group. The dashboard makes
+ * its findings from that. The answer is collected from the state and from `Observations`, and has only the topics and
+ * groups that the user may see. `protocol/operations/diagnosis.ts` describes each of its fields.
+ */
 export class DiagnosisService {
   readonly #context: BrokerContext;
   readonly #sources: DiagnosisSources;
@@ -70,6 +79,7 @@ export class DiagnosisService {
     return inSteps(() => this.#diagnosis(session));
   }
 
+  /** Records an error of a handler that a consumer reports. */
   handlerFailed(
     { group, topic, reason, worker }: RequestBody<'groupHandlerError'>,
     session: Session,
@@ -131,6 +141,7 @@ export class DiagnosisService {
     };
   }
 
+  /** Topics that keep their messages because no consumer has read them yet. */
   #unreadTopics(session: Session): Pick<Diagnosis, 'unreadTopics'> {
     const { access, state } = this.#context;
     const unreadTopics = state.retained
@@ -150,6 +161,7 @@ export class DiagnosisService {
     return deaths.length === 0 ? {} : { deaths };
   }
 
+  /** Dead letters whose consumer group was deleted. */
   #lettersOfDeleted(session: Session): Pick<Diagnosis, 'lettersOfDeleted'> {
     const { access, state } = this.#context;
     const found = state.topics.all().flatMap(({ name }) => {
@@ -223,6 +235,7 @@ export class DiagnosisService {
     };
   }
 
+  /** Pop consumers that let more messages expire than they acknowledge. */
   #unacknowledged(session: Session): Diagnosis['unacknowledged'] {
     const { popConsumers } = this.#sources;
     const nowMs = this.#context.clock.monotonicMs();
@@ -254,6 +267,7 @@ export class DiagnosisService {
     );
   }
 
+  /** Fair groups with queues that have more waiting messages or keys than the leader can track. */
   *#outOfRoom(session: Session): Task<OutOfRoom[]> {
     const { access, scheduler, state } = this.#context;
     const rows: OutOfRoom[] = [];
@@ -349,7 +363,7 @@ export class DiagnosisService {
       if (scheduler.shouldYield(1)) yield;
       if (half.isHeld === true) continue;
 
-      // A transaction that holds others up is missed from then on, however long its first check may wait.
+      // A transaction that holds up others counts as unanswered from its start, however late its first check is.
       const held = waitlists.heldUpBy(half);
       const missedMs = held > 0 ? half.storedMs : half.nextCheckMs - half.checks * intervalMs;
       const isOverdue = (half.checks > 0 || held > 0) && nowMs - missedMs >= UNANSWERED_MS;

@@ -10,7 +10,11 @@ type SettingCommand = Extract<Command, { type: 'setSetting' | 'delayLevelsSet' }
 /** Delay before a rejected setting is proposed again: the disk may be full, or too many entries may be uncommitted. */
 const RETRY_MS = 1_000;
 
-/** Group settings from this replica's configuration. A new leader writes those that differ to the log. */
+/**
+ * Brings the settings of this replica's configuration, such as the retention, into the replicated state. Apply may not
+ * read a configuration, because those of the replicas can differ. So each new leader proposes the settings in which its
+ * configuration differs from the state.
+ */
 export class ConfiguredSettings implements Deadline, Lifecycle {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;

@@ -35,6 +35,7 @@ export class FeatureLevelRaiser implements Deadline, Lifecycle {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
   readonly #ports: FeatureLevelPorts;
+  /** A raise is in flight. */
   #proposed = false;
   #waitMs = FIRST_WAIT_MS;
   dueMs = 0;
@@ -51,7 +52,7 @@ export class FeatureLevelRaiser implements Deadline, Lifecycle {
     this.check();
   }
 
-  /** Below `LOWEST_SERVED_LEVEL`, a leader does not become ready. */
+  /** Below `LOWEST_SERVED_LEVEL`, a leader never gets becameReady(), so the first raise must begin here. */
   afterApply(): void {
     if (this.#context.state.featureLevel < LOWEST_SERVED_LEVEL) this.#look();
   }
@@ -65,12 +66,13 @@ export class FeatureLevelRaiser implements Deadline, Lifecycle {
     this.#look();
   }
 
-  /** A replica may have announced its level. */
+  /** Checks at once, and then at short intervals again. Called when a replica may have announced its level. */
   check(): void {
     this.#waitMs = FIRST_WAIT_MS;
     this.#look();
   }
 
+  /** Proposes a raise if one is possible, and schedules the next check while the level can still rise by itself. */
   #look(): void {
     const { state, leadership, deadlines } = this.#context;
     const { autoRaise, announcedLevel, startingLevel } = this.#ports;
@@ -91,7 +93,9 @@ export class FeatureLevelRaiser implements Deadline, Lifecycle {
     }
   }
 
-  /** Level 0 asks for the highest that all replicas support. */
+  /**
+   * Handles an operator's request (`ledgermq cluster upgrade`). Level 0 asks for the highest that all replicas support.
+   */
   raise({ level }: RequestBody<'featureLevelRaise'>, session: Session): Answer<'featureLevelRaise'> {
     const { state } = this.#context;
     const announced = this.#ports.announcedLevel();

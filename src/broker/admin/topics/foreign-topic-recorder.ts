@@ -19,8 +19,11 @@ const PASS_MS = 5_000;
 const MAX_CHANGES_PER_COMMAND = 200;
 
 /**
- * Passes the stored records of other groups' topics to the routes. On the leader, it stores what gossip says about
- * them.
+ * Keeps the topics of other broker groups known across a restart of the whole cluster. Gossip is only in memory, so a
+ * topic whose broker group starts late would seem not to exist, and a client could create a second one of its name.
+ *
+ * On the leader, this class proposes what gossip says about such topics, for the table `ForeignTopics`. On every
+ * replica, it passes the stored records to the routes (`routing/topic-memory.ts`).
  */
 export class ForeignTopicRecorder implements Deadline, Lifecycle {
   readonly #context: BrokerContext;

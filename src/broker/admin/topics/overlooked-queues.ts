@@ -5,9 +5,10 @@ import type { BrokerStateMachine } from '../../state/state-machine.ts';
 import { placeOf } from './state/topic-records.ts';
 
 /**
- * Why the leader must not propose a record: it would delete open queues with messages here. A removal closes queues
- * first, so the record's author has not known them.
- * @returns null if it may
+ * Protects messages from a topic's record that omits this broker group by mistake. Applying it would delete the queues
+ * here. An intended removal closes the queues first, so if they are still open, the record's author did not know of
+ * them. The leader checks this before it proposes a record from a client or from gossip.
+ * @returns why the record must not be proposed; null if it may be
  */
 export function overlookedQueues(state: BrokerStateMachine, record: TopicRecord): string | null {
   const { brokerName, timers, topics, transactions } = state;

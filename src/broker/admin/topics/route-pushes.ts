@@ -16,11 +16,11 @@ import type { Access } from '../access/access.ts';
 const MAX_CHECKED = 10_000;
 /** Maximum number of refused topics that a response names. Finding a reason costs much more than the refusal itself. */
 const MAX_REASONS = 100;
-/** So few routes are encoded in one step, and need none of the session's capacity. */
+/** An answer with so few routes is encoded in one step, and need not wait for Session.whenCapacity(). */
 const MAX_ROUTES_OF_SMALL_ANSWER = 200;
 /**
- * Names in the requests of one session that wait for capacity. Further requests are answered without it, or they could
- * hold gigabytes.
+ * Limit for the topic names in the requests of one session that wait for capacity. Further requests are answered at
+ * once, or the waiting ones could take gigabytes.
  */
 const MAX_WAITING_NAMES = 200_000;
 const MAX_TOPICS_PER_PUSH = 200;
@@ -47,11 +47,11 @@ export class RoutePushes implements Lifecycle {
   readonly #routes: OwnRoutes;
   readonly #access: Access;
   readonly #ports: RoutePushPorts;
-  /** Topics that each session has asked for. */
+  /** The topics whose routes each session has got, and whose changes are pushed to it until it closes. */
   readonly #asked = new Map<Session, Set<string>>();
   readonly #waitingNames = new WeakMap<Session, number>();
   readonly #endListener: () => void;
-  /** For the next pass. */
+  /** The changes that the next pass will push; null: none. */
   #changed: Changed | null = null;
   #isPushing = false;
 
@@ -67,7 +67,7 @@ export class RoutePushes implements Lifecycle {
     return this.#asked.size;
   }
 
-  /** Tells the clients of a step of log time, which they would learn only with their next ping. */
+  /** Tells the clients that a test has moved log time forwards. They would learn that only with their next ping. */
   timeStepped(logTimeMs: number): void {
     for (const session of this.#asked.keys()) session.push(PushKind.timeStepped, { logTimeMs });
   }
@@ -75,7 +75,7 @@ export class RoutePushes implements Lifecycle {
   answer(session: Session, requestId: number, topics: readonly string[]): void {
     const respond = (): void => {
       const routes = this.#routesFor(session, topics);
-      // Clients believe the leaders that a topic does not exist.
+      // A client believes a leader's answer that a topic does not exist, so a leader that may not know all must refuse.
       const mayLackTopics = routes.topics.length < topics.length && this.#ports.isStartingLeader();
       if (mayLackTopics) session.refuse(requestId, 'NOT_READY', 'the leader is still reading its topics; try again');
       else session.respondInSteps(Op.route, requestId, routes);
@@ -119,7 +119,10 @@ export class RoutePushes implements Lifecycle {
     this.#asked.clear();
   }
 
-  /** A push can't say that a topic was deleted: clients find out at their next request for it. */
+  /**
+   * Adds a change to the next pass. A push can't say that a topic was deleted: clients find out at their next request
+   * for it.
+   */
   #note({ brokers, topics }: RouteChange): void {
     if (this.#asked.size === 0 || brokers.length + topics.length === 0) return;
     this.#changed ??= { brokers: new Set(), topics: new Set() };

@@ -48,19 +48,26 @@ export interface TopicServiceOptions {
 }
 
 /**
- * Whether the topic's queues here are closed and unused, as they are while it spreads to this group. They are then
- * described without the shift, because clients up to 0.5.0 set start offsets only in queues that end at 0. That offset
- * means the same place under every shift.
+ * Whether the topic's queues here are closed and have never had a message, as while the topic is being spread to this
+ * broker group. Their offsets are then described without the shift, because clients up to 0.5.0 set start offsets only
+ * in queues that end at 0. That is safe, since offset 0 is the start of a queue under every shift.
  */
 const isArriving = ({ placement, queues }: TopicState, brokerName: string): boolean =>
   placeOf(placement, brokerName)?.perm === Perm.read && queues.every(({ nextOffset }) => nextOffset === 0);
 
 const YOUNG = { from: 'young', timeMs: 0 } as const;
 
-/** Queues in one part of the list of topics. Encoding them takes about 3 ms, in which the broker does nothing else. */
+/** Queues in one page of the list of topics. Encoding them takes about 3 ms, in which the broker does nothing else. */
 const PART_QUEUES = 2_000;
 
-/** Handles requests that create, change, delete and describe topics. Changes are commands in the log. */
+/**
+ * Handles requests that create, change, delete and describe topics. Changes are commands in the log.
+ *
+ * A topic is described by a versioned record that names all its broker groups. The client plans the next record, and
+ * sends it to each of these groups (`src/client/admin/topics`). put() checks and proposes it, and
+ * `state/topic-commands.ts` applies it. `TopicPublisher` then announces the record by gossip, from which the
+ * `TopicReconciler` of a group that has missed the request takes it.
+ */
 export class TopicService {
   readonly warnings: TopicWarnings;
   readonly #context: BrokerContext;
@@ -74,17 +81,18 @@ export class TopicService {
     this.#options = options;
   }
 
+  /** Fills in this broker's default if the record names no replication mode. */
   #withReplication<T extends { readonly replication: number }>(topic: T): T {
     if (topic.replication !== ReplicationMode.topicMinimum) return topic;
     return { ...topic, replication: this.#options.defaultReplication ?? ReplicationMode.quorum };
   }
 
-  /** The topic by gossip. */
+  /** The topic's route, as gossip has reported it. It may be older or newer than this group's state. */
   #heard(topic: string): TopicRoute | undefined {
     return this.#options.routes.route([topic]).topics[0];
   }
 
-  /** A record that extends a topic to this group need not name its priorities. */
+  /** Fills in the topic's priorities from the state, or from gossip if the record brings the topic to this group. */
   #withPriorities(record: TopicRecord): TopicRecord {
     const { topics } = this.#context.state;
     if (topics.named(record.name) !== undefined) return topics.withPriorities(record);
@@ -138,7 +146,10 @@ export class TopicService {
     });
   }
 
-  /** Every user of a topic may repeat its creation. @returns as Access.mayChange() */
+  /**
+   * Checks the permissions for a record. Every user of a topic may repeat its creation.
+   * @returns false if the request must be answered without a proposal: see Access.mayChange()
+   */
   #mayPut(record: TopicRecord, isKnown: boolean, session: Session): boolean {
     const { access, state } = this.#context;
     const { topics } = state;
@@ -171,9 +182,9 @@ export class TopicService {
   }
 
   /**
-   * Refuses a new topic while the routes have another one of its name, in a broker group that the client may not have
-   * asked. With two topics of one name, the messages of one would be hidden. The other groups have answered the client
-   * that they have none.
+   * Refuses a new topic while the routes have another one of its name in a broker group that is down or has just got a
+   * new leader. The client may not have been able to ask that group, and with two topics of one name, the messages of
+   * one would be hidden. Broker groups that run need no check: they have told the client that they have no such topic.
    */
   #checkNotAway({ name, incarnation }: TopicRecord): void {
     const { routes, clusterMemory, brokerName: own } = this.#options;
@@ -189,6 +200,7 @@ export class TopicService {
       throw new LedgerError('TOPIC_CONFLICT', `${name} was last seen on ${back}, which has a new leader; try again`);
   }
 
+  /** Describes topics with their queues here: the named ones, those with a `number`, or all, in pages from `from`. */
   list(request: RequestBody<'topicList'>, session: Session): Answer<'topicList'> {
     const { state, access, replica } = this.#context;
     const { topics } = state;
@@ -240,7 +252,8 @@ export class TopicService {
   }
 
   /**
-   * A client takes an empty list for "no such topic". The refusal is the same whether the topic exists or not.
+   * Refuses the request for a single topic that the user may not see, because a client would take an empty list for "no
+   * such topic". The refusal is the same whether the topic exists or not.
    * @throws LedgerError NO_PERMISSION
    */
   #checkSingle([name, ...others]: readonly string[], session: Session): void {
@@ -251,7 +264,8 @@ export class TopicService {
   }
 
   /**
-   * The topics whose routes name only this broker group, apart from removed ones. Those are left out of the placements.
+   * The topics that have queues only in the named broker group, not counting groups that were given up. The client asks
+   * for them when it gives up that group, which can no longer answer (`src/client/admin/topics/lost-group.ts`).
    */
   *#confinedIn(brokerName: string, budget: Budget): Task<TopicRecord[]> {
     const { clusterTopics, clusterMemory } = this.#options;
@@ -276,6 +290,7 @@ export class TopicService {
     return [...found.values()];
   }
 
+  /** The first and the next offset of a queue, and the offset at a time. */
   queueRange(request: RequestBody<'queueRange'>, session: Session): Answer<'queueRange'> {
     const topic = this.#context.state.topics.named(request.topic);
     const queue = topic?.queues[request.queueId];

@@ -5,7 +5,10 @@ import type { BrokerStateMachine } from '../../state/state-machine.ts';
 import { versionAfter } from './state/topic-records.ts';
 import { recordOf } from './state/topics.ts';
 
-/** Publishes the topics of this broker group in the routes, as this replica has applied them. */
+/**
+ * Publishes the topics of this broker group in the routes, as this replica has applied them. From there, clients and
+ * other broker groups learn of them. `Broker` calls it for each applied change, and after a restore.
+ */
 export class TopicPublisher implements Lifecycle {
   readonly #state: BrokerStateMachine;
   readonly #routes: OwnRoutes;
@@ -46,7 +49,7 @@ export class TopicPublisher implements Lifecycle {
     for (const record of records) this.publish(record, appliedIndex);
   }
 
-  /** The installation of a snapshot may still be running, and restore the state after this. */
+  /** A snapshot that is still being installed may restore the state after this call. That must publish nothing. */
   close(): void {
     this.#closed = true;
   }

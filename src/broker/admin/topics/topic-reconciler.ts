@@ -18,10 +18,11 @@ const MAX_PROPOSED = 256;
 /** Number of conflicts remembered as reported. Above it they are all forgotten, and reported again. */
 const MAX_REPORTED = 1_024;
 
-/** What this group must do with a record that another group has applied. */
+/** What this group must do with a record that another group has applied: propose it, report a conflict, or nothing. */
 export type Heard = 'put' | 'conflict' | null;
 
 /**
+ * Compares a record that gossip has brought (`heard`) with this group's own.
  * @param own the topic as this group has it; null when it never had it, or when its tombstone is forgotten
  * @param announced the record that this group last announced for the topic, if any: it outlives the tombstone
  */
@@ -70,8 +71,11 @@ export class TopicReconciler implements Deadline, Lifecycle {
   readonly #commands: PendingCommands;
   readonly #cluster: ClusterTopics;
   readonly #brokerName: string;
+  /** Ends the subscription to gossip. */
   readonly #forget: () => void;
+  /** The topics that have a proposal in flight. */
   readonly #proposed = new Set<string>();
+  /** The conflicts that have been logged. Each pass finds them again. */
   readonly #reported = new Set<string>();
   #isChecking = false;
   dueMs = 0;
@@ -147,6 +151,7 @@ export class TopicReconciler implements Deadline, Lifecycle {
     if (gone !== null) this.#endTombstone(gone);
   }
 
+  /** The record that a broker group has last announced for a topic. */
   #applied(topic: string, brokerName: string): TopicRecord | undefined {
     return this.#cluster.appliedTopics(topic).find((applied) => applied.brokerName === brokerName)?.record;
   }
@@ -173,6 +178,7 @@ export class TopicReconciler implements Deadline, Lifecycle {
     });
   }
 
+  /** Proposes to remove a tombstone, if all other broker groups of the topic have applied it or were given up. */
   #endTombstone(gone: TopicRecord): void {
     const { name, incarnation, version, placement } = gone;
     const { givenUp } = this.#context.state;

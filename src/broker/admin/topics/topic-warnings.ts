@@ -6,8 +6,9 @@ import type { TopicState } from './state/topics.ts';
 const SHOWN_MS = 24 * 3_600_000;
 
 /**
- * Normal topics in which RocketMQ's clients have sent or received messages with a message group: they consume them in
- * any order. This is in the leader's memory only. Gateways repeat their reports, so the next leader learns it, too.
+ * Warns that RocketMQ's clients use message groups (their ordering keys) in a topic of the type `normal`, which they
+ * consume in any order. A gateway reports that, and the topic's description then has the warning for SHOWN_MS. This is
+ * in the leader's memory only. Gateways repeat their reports, so the next leader learns it, too.
  */
 export class TopicWarnings {
   readonly #context: BrokerContext;
@@ -41,7 +42,9 @@ export class TopicWarnings {
     );
   }
 
-  /** If a group is fair on the topic, the message groups name tenants, and need no order. */
+  /**
+   * Whether the warning applies. If a consumer group is fair on the topic, the keys name tenants, and need no order.
+   */
   #ignoresKeys(topic: TopicState): boolean {
     const { controls } = this.#context.state;
     return (

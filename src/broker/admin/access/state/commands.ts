@@ -7,8 +7,8 @@ export const USER_COMMANDS = {
   userPut: command(112, LevelOf.users, {
     user: field<PackedUser>(),
     /**
-     * True: another broker group has this record, and the winner of the two stays. False: an administrator's change,
-     * which must be newer.
+     * True: the record comes from another broker group, and replaces the stored one only if it wins over it
+     * (winsOver()). False: it is an administrator's change, and is refused unless its version is higher.
      */
     repairs: flag,
   }),

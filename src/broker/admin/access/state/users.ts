@@ -19,8 +19,8 @@ import type { USER_COMMANDS } from './commands.ts';
 import { StoredUser } from './stored-user.ts';
 
 /**
- * Records that stay decoded, 27 KB each with 100 permissions. More would outlive the young generation when many users
- * log in.
+ * Number of decoded records that are cached, 27 KB each with 100 permissions. In a larger cache, they would outlive the
+ * garbage collector's young generation when many users log in.
  */
 const MAX_DECODED = 8;
 
@@ -37,7 +37,7 @@ export class Users implements LargeStateTable, CommandHandler<typeof USER_COMMAN
   /** Called after each applied change, and for every user after a snapshot was restored. */
   onChange: ((name: string) => void) | null = null;
 
-  /** Raised with each change, so that users of a record know when to look it up again. Not part of the state. */
+  /** Rises with each change, so that gossip (`routing/user-exchange.ts`) notices it. Not part of the state. */
   get version(): number {
     return this.#version;
   }
@@ -73,7 +73,7 @@ export class Users implements LargeStateTable, CommandHandler<typeof USER_COMMAN
     return this.#records.get(name)?.bytes;
   }
 
-  /** Sorted, with those of deleted users. */
+  /** The names of all users, including deleted ones, sorted. */
   names(): string[] {
     return [...this.#records.keys()].sort();
   }
@@ -109,7 +109,7 @@ export class Users implements LargeStateTable, CommandHandler<typeof USER_COMMAN
     this.#version++;
   }
 
-  /** Records are replaced, never changed, so they are packed later. */
+  /** A change replaces a record and never modifies it, so the records need no copy and can be packed later. */
   *capture(budget: Budget): Task<CapturedTable> {
     const users = this.#sorted();
     if (budget.shouldYield()) yield;

@@ -9,8 +9,8 @@ interface Setting {
 }
 
 /**
- * Settings of the broker group. They are changed through the log, so every replica has the same values. Names and
- * ranges belong to the feature level.
+ * Settings of the broker group. They are changed through the log, so every replica has the same values. Apply refuses
+ * unknown names and values out of range, so a new name or a new range needs a new feature level.
  */
 export const SETTINGS = {
   /** Messages older than this may be deleted, ms of log time. The default is RocketMQ's 72 h. 0 = never by age. */
@@ -20,8 +20,8 @@ export const SETTINGS = {
   /** Time from a half message to the first check of its transaction, ms of log time. */
   transactionTimeoutMs: { initial: 6_000, min: 0, max: 72 * 3_600_000 },
   /**
-   * Time between checks, and from the last check to the rollback. The default is that of RocketMQ 4; RocketMQ 5 has 30
-   * s.
+   * Time between checks, and from the last check to the rollback. The default is that of RocketMQ 4;
+   * RocketMQ 5 has 30 s.
    */
   transactionCheckIntervalMs: { initial: 60_000, min: 100, max: 72 * 3_600_000 },
   /** Checks before the transaction is rolled back. */
@@ -33,9 +33,9 @@ export const SETTINGS = {
    * never.
    */
   groupIdleMs: { initial: 30 * 24 * 3_600_000, min: 0, max: Number.MAX_SAFE_INTEGER, level: LevelOf.groupRemoval },
-  /** 1: the group was formed at feature level 7 or higher. Only snapshots need it. */
+  /** 1: the group was formed at feature level 7 or higher. Nothing reads it, but it is part of released snapshots. */
   diskThresholds: { initial: 0, min: 0, max: 1, level: LevelOf.diskThresholds },
-  /** Index in POLICY_SETTINGS (retention/backlog/state/policies.ts). */
+  /** Index in POLICY_SETTINGS (storage/retention/backlog/state/policies.ts). */
   backlogPolicy: { initial: 0, min: 0, max: 2, level: LevelOf.keptBacklogs },
   /** Dead letters are kept like a backlog for this long, ms of log time. From level 15 on, only if `deadLetterIsSet`. */
   deadLetterMs: { initial: 30 * 24 * 3_600_000, min: 1, max: Number.MAX_SAFE_INTEGER, level: LevelOf.keptBacklogs },

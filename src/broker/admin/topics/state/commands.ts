@@ -1,6 +1,7 @@
 import { command, field, flag, number, text } from '../../../state/command.ts';
 import { LevelOf } from '../../settings/state/feature-level.ts';
 
+/** A topic's placement: for each of its broker groups, the number of queues there and their permission. */
 type Places = readonly (readonly [brokerName: string, queues: number, perm: number])[];
 
 /** A topic's record in a list. */
@@ -32,6 +33,10 @@ const recordFields = {
   deleted: flag,
 };
 
+/**
+ * `topicCreate`, `topicUpdate` and `topicDelete` concern one broker group only. No leader proposes them any more, but
+ * old logs have them. All other commands work with cluster-wide records.
+ */
 export const TOPIC_COMMANDS = {
   topicCreate: command(1, LevelOf.base, {
     name: text,
@@ -59,8 +64,8 @@ export const TOPIC_COMMANDS = {
   /** topicPut, or with `isKnown` topicChange, for a topic with priorities. */
   priorityTopicPut: command(220, LevelOf.priorities, { ...recordFields, priorities: number, isKnown: flag }),
   /**
-   * topicChange that also gives the incarnation `replaces` that of the record, so that two topics of one name become
-   * one.
+   * Like topicChange, but the topic here has the incarnation `replaces`, and takes the incarnation of the record. So
+   * two topics of one name in different broker groups become one, and both keep their messages.
    */
   topicMerge: command(221, LevelOf.topicMerges, { ...recordFields, replaces: number }),
   /**

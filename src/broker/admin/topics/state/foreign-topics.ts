@@ -9,8 +9,9 @@ import { unpackRecord } from './topic-records.ts';
 type Listener = (name: string, record: TopicRecord | null) => void;
 
 /**
- * The records of the topics that have queues only in other broker groups. `routing/topic-memory.ts` says what they are
- * for.
+ * The records of the topics that have queues only in other broker groups. After a restart of the whole cluster, they
+ * show that such a topic exists while its groups are still down (`routing/topic-memory.ts`). The leader adds and
+ * removes records to follow gossip (`../foreign-topic-recorder.ts`).
  */
 export class ForeignTopics implements StateTable, CommandHandler<typeof FOREIGN_TOPIC_COMMANDS> {
   readonly name = 'foreignTopics';

@@ -9,15 +9,17 @@ type PackedPast = [name: string, incarnation: number, version: number];
 const EVERY_VERSION = Number.MAX_SAFE_INTEGER;
 
 /**
- * Incarnations of topics that ended here and whose tombstones are forgotten. Gossip is only in memory. When a whole
- * cluster restarts, a replica that has not yet applied the end of its own log announces the topic from its snapshot.
- * Without this table, that record would create the topic again, empty. Above the limit the oldest incarnations are
- * forgotten.
+ * Keeps old gossip from bringing back a topic that was deleted here or has left this broker group. At first the topic's
+ * tombstone does that (see `Topics`), and this table takes over when the tombstone is removed.
+ *
+ * Gossip is only in memory. When a whole cluster restarts, a replica that has not yet applied the end of its own log
+ * announces the topic from its snapshot. Without this table, that record would create the topic again, empty. Above
+ * `maxPastTopics`, the oldest incarnations are forgotten.
  */
 export class PastTopics implements StateTable {
   readonly name = 'pastTopics';
   readonly level = LevelOf.pastTopics;
-  /** The last past version of each incarnation; the oldest incarnation first. */
+  /** For each incarnation, the version up to which its records are outdated. The oldest incarnation is first. */
   readonly #versions = new Map<string, PackedPast>();
 
   remember({ name, incarnation, version, deleted }: TopicRecord): void {

@@ -62,6 +62,7 @@ export class TopicCommands implements CommandHandler<typeof TOPIC_COMMANDS> {
     }
   }
 
+  /** Creates the new queues and computes the rebalances ahead, so that handle() is quick even for a large topic. */
   prepare(command: CommandsIn<typeof TOPIC_COMMANDS>, index: number, budget: Budget): Task | null {
     const { topics } = this.#tables;
     const { name } = command;
@@ -96,6 +97,7 @@ export class TopicCommands implements CommandHandler<typeof TOPIC_COMMANDS> {
     yield* this.#tables.prepareTopic(after.name, after, index, budget);
   }
 
+  /** Applies the commands of old logs, which have no cluster-wide record. */
   #apply(command: CommandOf<'topicCreate' | 'topicUpdate' | 'topicDelete'>, index: number): ErrorCode | null {
     const { topics } = this.#tables;
     const before = topics.named(command.name);
@@ -114,6 +116,7 @@ export class TopicCommands implements CommandHandler<typeof TOPIC_COMMANDS> {
     return null;
   }
 
+  /** @param isKnown see Topics.verdict() */
   #put(record: TopicRecord, index: number, isKnown: boolean): ErrorCode | null {
     const { topics, moves, featureLevel, logTimeMs } = this.#tables;
     const verdict = recordFault(record) ?? topics.verdict(record, isKnown);
@@ -151,12 +154,15 @@ export class TopicCommands implements CommandHandler<typeof TOPIC_COMMANDS> {
     this.#tables.topics.addTombstone(record);
   }
 
-  /** Called when the tombstone, or the retained record, of a topic is no longer needed. */
+  /** Adds a record to `PastTopics`, when its tombstone is removed or a merge has replaced its incarnation. */
   #remember(record: TopicRecord): void {
     if (this.#tables.featureLevel >= LevelOf.pastTopics) this.#tables.pastTopics.remember(record);
   }
 
-  /** @param topicId the topic's id in this broker group; 0: it is not here */
+  /**
+   * Tells the tables that depend on a topic's queues, and then the services.
+   * @param topicId the topic's id in this broker group; 0: it is not here
+   */
   #changed(record: TopicRecord, topicId: number, index: number): void {
     const { topics, groups, keyMoves, loans, seals, listener } = this.#tables;
     const topic = topics.named(record.name);

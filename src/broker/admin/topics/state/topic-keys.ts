@@ -1,7 +1,13 @@
+/**
+ * Removes a deleted topic from the tables that have a value for each consumer group and queue, such as the pop table.
+ * The keys of their maps come from queueKey(). A small table is changed in place by the entry that deletes the topic.
+ * For a large one, that would take too long for one turn. So a copy without the topic is built in steps before the
+ * entry (StateTable.prepareDrop()), and the entry only swaps the tables.
+ */
 import type { Budget, Task } from '../../../../base/task.ts';
 import { queueKey, type TopicState, topicIdOf } from './topics.ts';
 
-/** The entry that deletes a topic looks up this many queues of groups at most. For more, it adopts a prepared table. */
+/** The entry that deletes a topic makes at most this many lookups in a table. For more, a copy is prepared. */
 const MAX_LOOKS_BY_ENTRY = 2_000;
 
 /** By consumer group, then by queue key. No group has an empty map. */
@@ -12,7 +18,7 @@ export interface WithoutTopic<T> {
   readonly byGroup: ByGroup<T>;
   /** Number of removed values. */
   readonly queues: number;
-  /** Sum of their sizes. */
+  /** Sum of the sizes of the removed values, by the caller's `sizeOf`. */
   readonly size: number;
 }
 

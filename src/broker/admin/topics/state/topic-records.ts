@@ -1,3 +1,7 @@
+/**
+ * Conversions between the forms of a topic's cluster-wide record (request, command, snapshot row and route), and the
+ * checks of a record. A *place* is one broker group's entry in the placement.
+ */
 import type { ErrorCode } from '../../../../protocol/errors.ts';
 import { checkTopicName } from '../../../../protocol/names.ts';
 import type { TopicRoute, TopicShare } from '../../../../protocol/operations/routes.ts';
@@ -56,7 +60,7 @@ export function putOfRecord(record: TopicRecord): CommandOf<'topicPut' | 'priori
     : { type: 'priorityTopicPut', ...fields, priorities, isKnown: false };
 }
 
-/** For a requester that has seen this incarnation here. */
+/** The command for a requester that has read this incarnation here. Apply refuses it if the topic has changed since. */
 export function changeOfRecord(record: TopicRecord): RecordCommand {
   const put = putOfRecord(record);
   return put.type === 'topicPut' ? { ...put, type: 'topicChange' } : { ...put, isKnown: true };
@@ -87,6 +91,7 @@ export function unpackRecord(packed: PackedRecord): TopicRecord {
   };
 }
 
+/** Whether the command was made by changeOfRecord(). */
 export const isChange = (command: RecordCommand): boolean =>
   command.type === 'topicChange' || (command.type === 'priorityTopicPut' && command.isKnown);
 

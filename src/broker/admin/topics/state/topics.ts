@@ -45,11 +45,14 @@ export class QueueState {
   logMinOffset = 0;
   /** Messages that are retained longer than the log, up to logMinOffset or further; null: none. */
   retained: RetainedQueue | null = null;
-  /** Offsets that are deleted although earlier ones are not. Only their table sets them. */
+  /** Offsets that are deleted although earlier ones are not. Only `GapTable` sets them. */
   gaps: Gaps = Gaps.NONE;
-  /** nextOffset as recorded at the newest segment start. */
+  /** `nextOffset` at the newest start of a segment. `Segments` records only the queues that have grown since. */
   notedOffset = 0;
-  /** By producer id. The map's order is not part of the state: nothing may depend on it. */
+  /**
+   * The sequences by which repeated batches are recognised, by producer id. The map's order is not part of the state:
+   * nothing may depend on it.
+   */
   producers = NO_PRODUCERS;
   readonly #store: QueueStore;
   #index: ConsumeQueue | null = null;
@@ -61,8 +64,8 @@ export class QueueState {
   }
 
   /**
-   * The index, for readers. They never open it: they may hold a queue whose topic was deleted, and whose name another
-   * topic has now.
+   * The index, for readers. A reader must not open it: its queue may belong to a deleted topic, and opening would
+   * discard the index of a new topic with the same name.
    */
   get index(): QueueIndex {
     return this.#index ?? NO_UNITS;
@@ -92,7 +95,9 @@ export class QueueState {
     return Math.max(0, to - from) - this.gaps.countBetween(from, to);
   }
 
-  /** The log was truncated: it now begins at this offset. */
+  /**
+   * Called when the queue's earlier messages are no longer read from where the log first stored them, as after a trim.
+   */
   logBegins(offset: number): void {
     this.logMinOffset = offset;
     this.openIndex().minOffset = offset;
@@ -104,8 +109,8 @@ export class QueueState {
   }
 
   /**
-   * The same for an offset that a pull has returned. If it lies in a gap and its batch is gone, the result has later
-   * units or none.
+   * Like readUnits(), but it does not skip a gap first, because the offset is one that a pull has already returned. If
+   * the offset lies in a gap and its batch is gone, the result has later units or none.
    */
   readStoredUnits(fromOffset: number, maxUnits: number, into: UnitBatch, readsAhead = false): number | Promise<number> {
     if (this.retained === null || fromOffset >= this.logMinOffset)
@@ -191,8 +196,8 @@ export interface TopicState {
 }
 
 /**
- * Holds the place of the topic in a queue that is made ahead. It has the shape of a topic, so that V8 keeps its
- * optimised code.
+ * The topic of a queue that prepareQueues() has created before its entry is applied. It has the shape of a real topic,
+ * so that V8 keeps its optimised code.
  */
 const NO_TOPIC: TopicState = {
   id: 0,
@@ -214,7 +219,10 @@ export const queueKey = (topicId: number, queueId: number): number => topicId * 
 export const topicIdOf = (key: number): number => Math.floor(key / 65_536);
 export const queueIdOf = (key: number): number => key % 65_536;
 
-/** What this group must do with a record of the cluster: nothing, reject it, or change its topic. */
+/**
+ * What this broker group must do with a topic's record. `done`: nothing. An error code: reject it. `make`: create the
+ * topic. `change`: update it. `drop`: delete its queues here, if there are any, and store the record as a tombstone.
+ */
 export type PutVerdict = 'done' | ErrorCode | 'make' | 'change' | 'drop';
 
 export function recordOf(topic: TopicState): TopicRecord {
@@ -240,7 +248,10 @@ interface Tables extends AtFeatureLevel {
 }
 
 /**
- * The topics of this broker group and their queues.
+ * The topics of this broker group and their queues. `TopicCommands` changes them, and nearly every service reads them.
+ *
+ * An *incarnation* tells apart the topics that have had one name. A *tombstone* is the last record of a topic that was
+ * deleted or has left this group. It stays until the other broker groups of the topic have applied it, too.
  *
  * The topics of results are *hidden*. They have data of all job queues, so no permission may open them. Requests find
  * topics by named() or withRemainder(), which do not know them. They count towards no limit.
@@ -248,16 +259,13 @@ interface Tables extends AtFeatureLevel {
 export class Topics {
   readonly #store: QueueStore;
   readonly #brokerName: string;
-  /**
-   * Records of topics that were deleted or left this group, while other groups may not know it yet. They keep an older
-   * record from bringing the topic back.
-   */
+  /** The tombstones, by name. They keep an older record from bringing the topic back. forget() removes one. */
   readonly #gone = new Map<string, TopicRecord>();
   readonly #tables: Tables;
   readonly #byName = new Map<string, TopicState>();
   readonly #byId = new Map<number, TopicState>();
   #hidden: readonly TopicState[] = [];
-  /** Empty queues with consecutive ids, which belong to no topic yet. Not part of the state. */
+  /** The empty queues that prepareQueues() has created for the next grow(). Not part of the state. */
   #spare: QueueState[] = [];
   nextTopicId = 1;
   queueCount = 0;
@@ -305,7 +313,10 @@ export class Topics {
     return this.#byId.get(topicId);
   }
 
-  /** The topics whose id has this remainder by TOPIC_NUMBERS. */
+  /**
+   * The topics whose id has this remainder by TOPIC_NUMBERS. The gateway for RocketMQ's remoting protocol has room for
+   * only that remainder in the message positions that it gives to clients.
+   */
   withRemainder(remainder: number): TopicState[] {
     const ids = Array.from(
       { length: Math.ceil(this.nextTopicId / TOPIC_NUMBERS) },
