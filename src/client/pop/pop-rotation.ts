@@ -30,6 +30,12 @@ export interface RotationPorts {
   readonly onAbsent?: (brokerName: string) => void;
 }
 
+/** The result of a pop whose messages were reduced to those that can run, as RotationPorts.pop() returns it. */
+export function reducedTo(runnable: PoppedMessage[], popped: readonly PoppedMessage[]): PoppedMessage[] | null {
+  const isEnd = runnable.length === 0 && popped.length > 0 && popped.every(({ delivery }) => delivery.isLast);
+  return isEnd ? null : runnable;
+}
+
 /** What one call leaves to the next. Rotations over the same sources can share it. */
 export class RotationMemory {
   /** Broker group → monotonic ms until which it is asked last. */

@@ -59,3 +59,52 @@ test.each(CASES)(
     expect(taken.toSorted()).toEqual(bodies);
   },
 );
+
+test.each([0, 1_000])('a steady flow of messages that the filter rejects ends no wait of %i ms late', (waitMs) =>
+  simulate(1, ['a'], async (cluster) => {
+    const client = cluster.client();
+    await client.admin().createTopic('events', { queues: 2 });
+    const consumer = client.popConsumer({ group: 'g', topic: 'events', filter: 'rare', consumeFromWhere: 'first' });
+    const producer = client.producer();
+    const send = (tag: string) => producer.send({ topic: 'events', tag, body: tag });
+    await Promise.all(Array.from({ length: 5_000 }, () => send('common')));
+    await send('rare');
+
+    let isSending = true;
+    const sending = (async () => {
+      for (; isSending; await cluster.sleep(1)) void send('common');
+    })();
+    cluster.setRoundTrip('a', 20);
+    expect(await consumer.pop(1, waitMs)).toHaveLength(1);
+
+    const beganMs = cluster.nowMs();
+    expect(await consumer.pop(1, waitMs)).toEqual([]);
+    expect(cluster.nowMs() - beganMs).toBeLessThan(waitMs + 500);
+    isSending = false;
+    await sending;
+  }),
+);
+
+test.each(Object.entries(TAKERS))('%s ends in a steady flow of jobs that wait for another', (_, takerOf) =>
+  simulate(1, ['a'], async (cluster) => {
+    const client = cluster.client();
+    await client.admin().createTopic('mails', { queues: 1 });
+    const mails = client.jobs('mails');
+    await mails.create();
+    const options = await BLOCKERS['wait for another job'](client.jobs('parts'));
+    const take = takerOf(client);
+    await take();
+
+    // Each job is added while the one before is being passed.
+    let isAdding = true;
+    await mails.add('blocked', options);
+    const adding = (async () => {
+      while (isAdding) await mails.add('blocked', options);
+    })();
+    const beganMs = cluster.nowMs();
+    expect(await take()).toBeUndefined();
+    expect(cluster.nowMs() - beganMs).toBeLessThan(500);
+    isAdding = false;
+    await adding;
+  }),
+);

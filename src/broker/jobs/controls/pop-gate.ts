@@ -193,13 +193,9 @@ export class PopGate {
     if (share === undefined) return null;
     const key = keyOf(reservation.queue.topic.id, group);
     this.#addReserved(key, messages);
+    reservation.spareLimitFrom = 0;
     reservation.onRelease(() => this.#addReserved(key, -messages));
     return share.hasRate ? { group, topic, messages, intervalMs: share.intervalMs } : null;
-  }
-
-  /** Whether attempts hold a part of the group's limit. They may use less of it than they have reserved. */
-  hasPermits(group: string, topic: TopicState): boolean {
-    return this.#reserved.has(keyOf(topic.id, group));
   }
 
   #addReserved(key: string, messages: number): void {

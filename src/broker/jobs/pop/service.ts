@@ -226,7 +226,7 @@ export class PopService implements Lifecycle {
       orders: this.orders,
       dueAtMs: (topic, request) => this.#sources.dueAtMs(topic, request, context.replica.logTimeMs()),
     });
-    this.#overdue = new OverduePops(reservations, this.#sources, this.gate);
+    this.#overdue = new OverduePops(context, reservations, this.#sources);
     this.busiestKeys = new BusiestKeys(context, reader);
 
     const deadLetters = new PopDeadLetters(context, commands, reader);
@@ -404,7 +404,10 @@ export class PopService implements Lifecycle {
     if (typeof source === 'number') {
       this.#act(pop, pop.obstacle ?? { kind: 'park', topic, forMs: source - logTimeMs, isHeld: heldUntilMs !== null });
     } else if (source.step === 'prepare') this.#prepare(pop, topic, source);
-    else this.#attempt(pop, source);
+    else {
+      if (consumer.kind !== 'handler' && this.#context.clock.monotonicMs() >= pop.endMs) noteQueueEnds(pop, topic);
+      this.#attempt(pop, source);
+    }
   }
 
   /** Reading the keys of a flood can take longer than the pop's client waits. */
@@ -528,7 +531,8 @@ export class PopService implements Lifecycle {
     });
 
     const answer = this.withLooks(recipient, parts);
-    sendMessages(this.#context, recipient, answer, given, this.orders.imposedOn(recipient.asked));
+    const isLast = this.#overdue.leavesNothing(pop, (parts[0] as Part).queue.topic);
+    sendMessages(this.#context, recipient, answer, given, this.orders.imposedOn(recipient.asked), isLast);
   }
 
   #park(pop: OpenPop, outcome: Park): void {

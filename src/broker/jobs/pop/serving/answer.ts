@@ -32,6 +32,7 @@ export function sendMessages(
   parts: readonly Part[],
   given: Checkpoint | undefined,
   order: GroupOrder | undefined,
+  isLast: boolean,
 ): void {
   const { session, requestId, asked } = pop;
   const first = parts[0] as Part;
@@ -48,6 +49,7 @@ export function sendMessages(
   if (asked.maxQueues !== undefined) body.hasRanges = true;
   body.hasReleases = true;
   if (!state.progressTopics.mayHave(first.queue.topic.id)) body.lacksProgress = true;
+  if (isLast) body.isLast = true;
   if (isolate) body.isolate = true;
   if (served.byKey !== undefined) body.byKey = true;
   if (asked.knowsFlat === true) body.isFlat = true;

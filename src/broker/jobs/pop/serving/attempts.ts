@@ -147,7 +147,7 @@ export class PopAttempts {
    */
   #fill(attempt: Attempt, first: Planned, others?: readonly Choice[]): void {
     const { context, search, deliveries } = this.#parts;
-    const { pop, source, permit, done } = attempt;
+    const { pop, source, reservation, permit, done } = attempt;
     const { request } = pop;
     const plans = [first];
     const room = new Room(context, request);
@@ -164,7 +164,11 @@ export class PopAttempts {
     }
     for (const unused of others?.slice(plans.length - 1) ?? []) unused.release();
     search.count(source, MAX_POP_MESSAGES - room.offsets);
-    deliveries.propose(pop, commandOf(request, plans), plans, permit, done);
+    const index = deliveries.propose(pop, commandOf(request, plans), plans, permit, done);
+
+    const counted = first.runnable?.offsets.length ?? request.maxMessages - room.messages;
+    const usesItsLimit = reservation.spareLimitFrom === 0 && counted >= request.maxMessages;
+    if (usesItsLimit && index !== null) reservation.spareLimitFrom = index;
   }
 
   #planFurther(attempt: Attempt, further: PopSource | Choice, room: Room): Planned | null {

@@ -67,14 +67,23 @@ export class PopDeliveries {
     this.#parts = parts;
   }
 
-  /** For messages that were read. With a rate, for the group or for keys, they are of one queue. */
-  propose(pop: OpenPop, command: PlainCommand, chosen: readonly Chosen[], permit: Permit | null, done: Done): void {
+  /**
+   * For messages that were read. With a rate, for the group or for keys, they are of one queue.
+   * @returns the index of the entry; null if it was refused
+   */
+  propose(
+    pop: OpenPop,
+    command: PlainCommand,
+    chosen: readonly Chosen[],
+    permit: Permit | null,
+    done: Done,
+  ): number | null {
     const { context, gate } = this.#parts;
     const { read, runnable } = chosen[0] as Chosen;
     const charged = runnable?.offsets.length ?? read?.messages ?? 0;
     const rate = runnable && { costMs: Math.ceil(charged * (permit?.intervalMs ?? 0)), expired: runnable.expired };
     if (permit !== null) gate.charge(permit, charged);
-    this.#propose(pop, command, chosen, done, (index) => {
+    return this.#propose(pop, command, chosen, done, (index) => {
       const parts: Part[] = [];
       for (const { queue, read, filtered, isRedelivery = false } of chosen) {
         // While the entry was pending, messages may have been acknowledged, or an operator may have moved the group.
@@ -123,7 +132,7 @@ export class PopDeliveries {
     places: readonly Place[],
     failed: Done,
     applied: (index: number) => void,
-  ): void {
+  ): number | null {
     const done: CommandDone = (error, _results, index, earlier) => {
       pop.earlier = earlier;
       if (error !== null) failed(refusal(error));
@@ -145,7 +154,7 @@ export class PopDeliveries {
     }
 
     const envelope = { actor: pop.consumer?.name ?? '', ids };
-    this.#parts.commands.propose(command, done, [], { key: pop.key, redo: pop.redo, note, envelope });
+    return this.#parts.commands.propose(command, done, [], { key: pop.key, redo: pop.redo, note, envelope });
   }
 
   #checkpointOf({ request }: OpenPop, { topic, queueId }: QueueState, index: number): Checkpoint | undefined {

@@ -27,6 +27,11 @@ export class Reservation {
   readonly queue: QueueState;
   /** Its end cannot free a message before this offset. Infinity: it holds only messages that it is going to deliver. */
   firstOffset = Number.POSITIVE_INFINITY;
+  /**
+   * The applied index from which it may hold more of the group's limit than it uses. That is the index of its entry if
+   * that uses all of it, because an applied delivery counts twice until the release. Infinity: the group has no limit.
+   */
+  spareLimitFrom = Number.POSITIVE_INFINITY;
   readonly #reserved: Reserved;
   readonly #entry: RosterEntry<Reservation>;
   /** Both are null in most reservations, which hold only new messages. */
@@ -127,6 +132,14 @@ export class Reservations {
     for (const { queue, firstOffset } of this.#byGroup.get(group)?.open.items() ?? []) {
       const isRequested = queue.topic === topic && (queueId < 0 || queueId === queue.queueId);
       if (isRequested && firstOffset < (queueEnds[queue.queueId] ?? 0)) return true;
+    }
+    return false;
+  }
+
+  /** Whether the end of an open reservation may show that the group's limit is not reached. */
+  mayHaveSpareLimit(group: string, topic: TopicState, appliedIndex: number): boolean {
+    for (const { queue, spareLimitFrom } of this.#byGroup.get(group)?.open.items() ?? []) {
+      if (spareLimitFrom <= appliedIndex && queue.topic === topic) return true;
     }
     return false;
   }

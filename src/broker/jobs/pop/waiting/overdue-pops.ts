@@ -12,7 +12,7 @@
  * itself: a steady sender to a blocked key would keep it busy for ever.
  */
 import type { TopicState } from '../../../admin/topics/state/topics.ts';
-import type { PopGate } from '../../controls/pop-gate.ts';
+import type { BrokerContext } from '../../../context.ts';
 import { type Park, type Refusal, refusal } from '../serving/outcome.ts';
 import type { Reservations } from '../serving/reservations.ts';
 import type { PopSearch } from '../serving/search.ts';
@@ -34,14 +34,14 @@ export function noteQueueEnds(pop: OpenPop, { queues }: TopicState): readonly nu
 
 /** Decides whether a pop that has found nothing may be told so. */
 export class OverduePops {
+  readonly #context: BrokerContext;
   readonly #reservations: Reservations;
   readonly #search: PopSearch;
-  readonly #gate: PopGate;
 
-  constructor(reservations: Reservations, search: PopSearch, gate: PopGate) {
+  constructor(context: BrokerContext, reservations: Reservations, search: PopSearch) {
+    this.#context = context;
     this.#reservations = reservations;
     this.#search = search;
-    this.#gate = gate;
   }
 
   /** Whether there may be a message for the pop that its search could not see. */
@@ -49,12 +49,31 @@ export class OverduePops {
     const { group, queueId, consumer } = pop.request;
     // A worker pops again at once, and its program never sees an empty answer.
     if (consumer?.kind === 'handler' || pop.isSated()) return false;
-    if (isHeld) return this.#gate.hasPermits(group, topic);
+    if (isHeld) return this.#reservations.mayHaveSpareLimit(group, topic, this.#context.state.appliedIndex);
 
     const hasStoppedEarly = forMs <= 0;
     if (hasStoppedEarly || this.#search.skipsAny(topic, pop.request)) return true;
     if (!this.#reservations.hasAny(group)) return false;
 
     return this.#reservations.concernOlder(group, topic, queueId, noteQueueEnds(pop, topic));
+  }
+
+  /**
+   * Whether an overdue pop's delivery leaves no message waiting that was stored when its wait ended. A client that can
+   * use none of the delivered messages must otherwise pop again, and a steady sender of such messages would never let
+   * it stop.
+   */
+  leavesNothing({ request: { group, queueId: asked, consumer }, queueEnds }: OpenPop, topic: TopicState): boolean {
+    if (queueEnds === null || consumer?.kind === 'handler') return false;
+
+    const { replica, state } = this.#context;
+    const logTimeMs = replica.logTimeMs();
+    return topic.queues.every(({ queueId, minOffset }) => {
+      if (asked >= 0 && asked !== queueId) return true;
+
+      const popped = state.pop.queue(group, topic.id, queueId);
+      if (popped !== undefined && (popped.waiting.size > 0 || popped.hasExpired(logTimeMs))) return false;
+      return state.pop.cursor(group, topic.id, queueId, minOffset) >= (queueEnds[queueId] ?? 0);
+    });
   }
 }

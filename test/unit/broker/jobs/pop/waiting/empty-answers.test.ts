@@ -186,3 +186,18 @@ test.each([
   }
   expect(worker.answers.get(id)).toHaveProperty('count');
 });
+
+// Under a limit that many consumers exhaust, some delivery is always pending.
+test.each([{ concurrency: 5 }, { messages: 1_000 }])(
+  'a pop does not wait for deliveries that use all of %o',
+  (limit) => {
+    const broker = new PopBroker();
+    const worker = broker.session();
+    broker.fill(500);
+    broker.ask(worker, Op.groupLimit, { group: 'g', limit: { ...NO_LIMIT, ...limit } });
+
+    broker.beginPop(worker, { maxMessages: 500 });
+    const id = broker.beginPop(worker);
+    expect(worker.answers.get(id)).toMatchObject({ count: 0 });
+  },
+);
