@@ -38,7 +38,9 @@ export interface BrokerContext {
 export class Leadership {
   /** Term in which this replica leads; 0 if it does not lead. */
   #leaderTerm = 0;
+  /** The term of the last no-op that was applied. Each leader begins its term with one. */
   #appliedTerm = 0;
+  /** The group's feature level is at least `LOWEST_SERVED_LEVEL`. */
   #hasServedLevel = false;
   #isClosed = false;
   #bar: string | null = null;
@@ -113,6 +115,7 @@ export class Leadership {
     this.#ending.abort();
   }
 
+  /** The error for a request that needs a ready leader; null if this replica is one. */
   refusal(): ErrorCode | null {
     if (!this.leader) return 'NOT_LEADER';
     return this.ready ? null : 'NOT_READY';

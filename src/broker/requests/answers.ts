@@ -22,6 +22,7 @@ export interface Asking {
   readonly key: RequestKey | null;
 }
 
+/** A request with the means to answer it. The dispatcher makes one for each call of a handler. */
 export interface OpenRequest<T> extends Asking {
   readonly context: BrokerContext;
   readonly commands: PendingCommands;
@@ -67,6 +68,7 @@ export function inSteps<T>(body: LargeBody<NoInfer<T>>): Reply<T> {
   return (request) => request.respondInSteps(body);
 }
 
+/** For a response that is followed by raw bytes, such as a batch of messages. */
 export function withBytes<T>(body: NoInfer<T>, raw: Uint8Array): Reply<T> {
   return (request) => request.respond(body, raw);
 }
@@ -100,7 +102,7 @@ export function refuseUnlessReady(context: BrokerContext, session: Session, requ
   return refusal !== null;
 }
 
-/** Refuses a request with the text that the code has for its subject. */
+/** Refuses a request with the standard text of the code (`refusals/causes.ts`), which names the subject. */
 export function refuse(
   context: BrokerContext,
   session: Session,
@@ -111,6 +113,7 @@ export function refuse(
   session.refuse(requestId, code, causeFor(context, session, code, subject));
 }
 
+/** Refuses a request with a caught error. Anything but a LedgerError becomes INTERNAL. */
 export function refuseWith(session: Session, requestId: number, error: unknown): void {
   if (error instanceof LedgerError) session.refuse(requestId, error.code, error.detail);
   else session.refuse(requestId, 'INTERNAL', String(error));

@@ -1,7 +1,8 @@
 import type { Clock, Timer } from '../../io/clock.ts';
 
 /**
- * A deadline that answers a request or proposes an entry takes 5 to 10 µs, and 100,000 can be due at the same moment.
+ * Bounds a turn: a deadline that answers a request or proposes an entry takes 5 to 10 µs, and 100,000 can be due at the
+ * same moment.
  */
 const MAX_DUE_PER_TURN = 400;
 
@@ -60,7 +61,7 @@ export class Deadlines {
     this.#down(last.slot);
   }
 
-  /** Log time has made a step. */
+  /** Makes all deadlines with `awaitsLogTime` due at once. Called when a test has moved log time forwards. */
   wakeAwaitingLogTime(): void {
     for (const deadline of this.#heap.filter(({ awaitsLogTime }) => awaitsLogTime)) this.set(deadline, 0);
   }

@@ -1,7 +1,10 @@
 import { hasFairCapacity } from '../../base/fair-share.ts';
 import type { LedgerError } from '../../protocol/errors.ts';
 
-/** @param own those of the waiting requests that are from the refused client */
+/**
+ * Makes the error for a request that cannot wait any more.
+ * @param own how many of the waiting requests are from the refused client
+ */
 type Refusal = (waiting: number, own: number) => LedgerError;
 
 /**

@@ -4,14 +4,22 @@ import type { Lifecycle } from '../lifecycle.ts';
 import type { Session } from './session.ts';
 
 /**
- * Lists that wait to be answered. A leader confirms many reads together, and must not begin all their answers in one
- * turn. A session that is congested or has no capacity waits, so it has at most one large answer under way. The waiting
- * lists are bounded by the requests that a connection may have open.
+ * Paces the requests whose answers can be large (operations with `isList`, such as the list of all groups). The
+ * dispatcher adds them once their read barrier has passed. One barrier releases many requests, and beginning all their
+ * answers in one turn would stall the broker.
+ *
+ * Each session's lists are answered in order. A session waits while it is congested or has no capacity (see `Session`),
+ * so it has at most one large answer under way. The number of waiting lists is bounded by the requests that a
+ * connection may have open.
  */
 export class ListQueue implements Lifecycle {
   readonly #scheduler: Scheduler;
-  /** Each of these sessions has a task, or waits for capacity, or is in #congested or #reading. */
+  /**
+   * The unanswered lists of each session, oldest first. A session with a list has a task, or waits for capacity, or is
+   * in #congested or #reading.
+   */
   readonly #waiting = new WeakMap<Session, (() => void)[]>();
+  /** Sessions that go on at their next drained(). */
   readonly #congested = new WeakSet<Session>();
   /** Sessions whose first answer is in #reads. */
   readonly #reading = new WeakSet<Session>();
@@ -28,9 +36,9 @@ export class ListQueue implements Lifecycle {
   }
 
   /**
-   * Call it during an answer that is large and reads the disk. These are built one at a time, but take no capacity
-   * meanwhile: a slow disk would delay the assignments of all groups. The session's further lists wait, so sessions
-   * rotate.
+   * Call it from within an answer that is large and must read the disk. Such answers are built one at a time for all
+   * sessions. They take no capacity meanwhile, because the assignments of consumer groups need capacity too, and a slow
+   * disk would delay them all. The session's further lists wait, so sessions rotate.
    * @param answer must not reject
    */
   readSingly(session: Session, answer: () => Promise<void>): void {

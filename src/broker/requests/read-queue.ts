@@ -2,17 +2,20 @@ import type { Task } from '../../base/task.ts';
 import type { Scheduler } from '../../io/scheduler.ts';
 import type { Session } from './session.ts';
 
-/** A session begins this many reads at a time even without budget, as many as the gateway has passed on in one step. */
+/** A session begins this many reads in a row even without budget: as many as the gateway passes on in one step. */
 const LEAST_READS = 8;
 
 /**
- * Reads that wait to be answered. A leader confirms many reads together, and must not begin all their answers in one
- * turn. Sessions rotate, and the reads of each begin in their order: a client takes an answer as proof that its earlier
+ * Paces the small reads that need a read barrier, such as the state of a job; `ListQueue` has the large ones. One
+ * barrier releases many requests, and beginning all their answers in one turn would stall the broker. So a read is
+ * answered at once only while the turn has budget.
+ *
+ * Sessions rotate, and the reads of each begin in their order: a client takes an answer as proof that its earlier
  * requests have begun (src/client/connections/lookup-window.ts).
  */
 export class ReadQueue {
   readonly #scheduler: Scheduler;
-  /** Each of these sessions has a task. */
+  /** The reads of each session that have not begun. Each of these sessions has a task, which removes it at its end. */
   readonly #waiting = new Map<Session, (() => void)[]>();
 
   constructor(scheduler: Scheduler) {

@@ -39,7 +39,10 @@ export interface Session {
    * must wait until RequestHandler.drained().
    */
   readonly congested: boolean;
-  /** Whether a large answer may begin now. The answers under way are bounded, for this session and for all. */
+  /**
+   * Whether a large answer may begin now. The gateway bounds the large answers that are being built or sent, for this
+   * session and for all sessions together.
+   */
   readonly hasCapacity: boolean;
   readonly closed: boolean;
   /**
@@ -134,8 +137,8 @@ export interface RequestHandler {
   /** The gateway reports every refusal that it sends to this table. */
   readonly refusals?: RefusalTable;
   /**
-   * The gateway adds this to the offsets in responses and pushes (shift/state.ts). Acknowledgements of sends have it
-   * already.
+   * The gateway adds this to the offsets in responses and pushes (storage/shift/state.ts). Acknowledgements of sends
+   * have it already.
    */
   readonly offsetShift?: number;
   /**

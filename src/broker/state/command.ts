@@ -17,6 +17,7 @@ export const text = field<string>();
 export const number = field<number>();
 export const flag = field<boolean>();
 
+/** An offset of a consumer group in one queue. */
 export interface GroupOffset {
   readonly group: string;
   readonly topicId: number;
@@ -27,14 +28,14 @@ export interface GroupOffset {
 /** What the leader must know about a command before it is applied. None of this is in the log. */
 export interface CommandTraits<C = never> {
   /**
-   * Decides when full disks refuse the command (`retention/disk-guard.ts`). `new`: it begins work that writes more
-   * entries. `due`: it delivers delayed messages. `running`: consumers write it without end. Without this, it is never
-   * refused.
+   * Decides when full disks refuse the command (`storage/retention/disk-guard.ts`). `new`: it begins work that writes
+   * more entries. `due`: it delivers delayed messages. `running`: running consumers write it again and again. A command
+   * without this trait is never refused.
    */
   readonly work?: 'new' | 'due' | 'running';
   /**
-   * The offsets from which it may make a group read, although the messages count as consumed now
-   * (`retention/rewinds.ts`).
+   * For a command that can move a group back to messages that it has consumed: the offsets to which it may do so. While
+   * the command is in flight, retention must not count these messages as consumed (`storage/retention/rewinds.ts`).
    */
   readonly readsFrom?: 'anywhere' | ((command: C) => readonly GroupOffset[]);
 }
@@ -47,6 +48,10 @@ export interface CommandDefinition<F = Readonly<Record<string, Field<unknown>>>>
   readonly fields: F;
 }
 
+/**
+ * Defines a command.
+ * @param number identifies the command in the log, and is never reused
+ */
 export function command<const F extends Readonly<Record<string, Field<unknown>>>>(
   number: number,
   level: number,

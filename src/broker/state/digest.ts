@@ -1,4 +1,6 @@
 /**
+ * Shows when replicas have diverged: `ledgermq verify` and an alert compare their digests.
+ *
  * Running 32-bit digest of the state's history: each effect of an entry is mixed in, in order. If two replicas apply a
  * batch or command with different results, their digests differ from then on. It does not detect damaged data: the log
  * has checksums for that.

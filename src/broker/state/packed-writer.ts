@@ -2,11 +2,11 @@ import type { Budget, Task } from '../../base/task.ts';
 import { plainPackr } from './commands.ts';
 import { listHead } from './packed-list.ts';
 
-/** Copying this many bytes into fresh memory costs as much as packing a value. */
+/** *Work* is counted in packed values. Copying this many bytes into fresh memory costs as much as packing one. */
 const BYTES_PER_WORK = 64;
 /**
- * Values wait for the packer up to this much work. More would survive young collections, and cause full ones with their
- * long pauses.
+ * Values are gathered for one call of the packer up to this much work. More would survive the garbage collector's young
+ * collections, and cause full ones with their long pauses.
  */
 const MAX_WAITING_WORK = 1_024;
 const FIRST_CHUNK_BYTES = 1024;
@@ -61,8 +61,9 @@ export class CapturedTable {
 }
 
 /**
- * Writes one MessagePack value part by part. The bytes are the same as when it is packed in one call. As a budget, it
- * adds the values that were written to the caller's rows.
+ * Writes a snapshot as one MessagePack value, part by part, so that the writing can pause between turns. The bytes are
+ * the same as when the value is packed in one call. Callers ask the writer's shouldYield() instead of the budget's,
+ * because it also counts the work of what they have written.
  */
 export class PackedWriter implements Budget {
   readonly #budget: Budget;
@@ -71,7 +72,9 @@ export class PackedWriter implements Budget {
   #usedBytes = 0;
   /** Values that are packed together later: a call of the packer costs more than a small value. */
   #values: unknown[] = [];
+  /** The work of #values. */
   #waitingWork = 0;
+  /** The work since the last shouldYield(). */
   #work = 0;
 
   constructor(budget: Budget) {

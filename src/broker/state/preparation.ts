@@ -12,13 +12,13 @@ export class Preparation {
   readonly #handlers: ReadonlyMap<string, CommandHandler<never>>;
   readonly #newestLevel: number;
   readonly #budget: Budget;
-  /** The rest of a copy of the state. */
+  /** The remaining steps of a snapshot's copy of the state; null if no copy is under way. */
   #copying: Task | null = null;
   /** Index of the last entry whose preparation was begun. */
   #index = 0;
   /**
-   * Its command, so that apply need not decode it again. Not kept over a pause, since it may refer to the memory of the
-   * entry.
+   * The command of that entry, so that apply need not decode it again. It is dropped at a pause, since it may refer to
+   * the entry's memory, which can be reused meanwhile.
    */
   #command: Command | null = null;
 
@@ -29,8 +29,8 @@ export class Preparation {
   }
 
   /**
-   * Does the first step.
-   * @returns the rest, after which it must be called again; null if the entry can be applied now
+   * Called before each entry is applied. Does the first step of an unfinished copy, or of the entry's preparation.
+   * @returns the remaining steps, after which before() must be called again; null if the entry can be applied now
    */
   before(entry: AppliedEntry): Task | null {
     if (this.#copying?.next().done === false) {
@@ -48,6 +48,7 @@ export class Preparation {
     return work;
   }
 
+  /** The entry's command, which before() may have decoded already. */
   commandOf(entry: AppliedEntry): Command {
     const known = entry.index === this.#index ? this.#command : null;
     this.#command = null;

@@ -1,5 +1,6 @@
 /**
- * What a table has prepared for the entry that deletes a topic. It is valid for that entry only, and is not part of the
+ * Keeps the result of a table's prepareDrop(), usually a copy of its data without the topic, until the entry that
+ * deletes the topic calls topicDropped() (see `StateTable`). It is valid for that entry only, and is not part of the
  * state.
  */
 export class PreparedDrop<T> {

@@ -18,11 +18,11 @@ interface ClientAnswers {
   open: number;
   /** Up to this number, answers were dropped that the client may still ask for. */
   forgotten: number;
-  /** Log time of the last request, plus the pauses that have been skipped since. */
+  /** Log time of the last request. #skipPause() moves it forwards. */
   usedMs: number;
   /** By request number, in log order. */
   readonly answers: Map<number, StoredResult>;
-  /** Size of the answers, in numbers. */
+  /** Approximate memory of the answers, by sizeOf(). */
   size: number;
 }
 
@@ -48,14 +48,18 @@ type PackedClient = readonly [
  * With each request, a client says which of its earlier ones are finished, so usually only those in progress are here.
  * The answers of a client expire some time after its last request. If there are too many answers in all, the client
  * that has most loses its oldest ones. So a client that never says that it is done does not harm the others.
+ *
+ * Example: a client sends its request 7 with `open` 5, the lowest number for which it still waits. Apply drops the
+ * client's answers below 5, executes the command, and stores answer 7. If the leader fails before it answers, the
+ * client sends 7 to the next leader, which finds the answer here.
  */
 export class ResultTable implements LargeStateTable {
   readonly name = 'answers';
   readonly level = LevelOf.rememberedAnswers;
-  /** In the order of their last requests. */
+  /** By the random id in a request's key, in the order of the clients' last requests. */
   #clients = new Map<number, ClientAnswers>();
   #size = 0;
-  /** `usedMs` of the last client. */
+  /** Log time of the last request of any client. */
   #lastMs = 0;
   /** The client of the last request, which need not move to the end for its next one. */
   #last: ClientAnswers | null = null;
@@ -120,7 +124,10 @@ export class ResultTable implements LargeStateTable {
     while (this.#size > StateLimits.maxAnswerNumbers) this.#halve(this.#largest());
   }
 
-  /** A long pause between two requests may be a jump of log time, during which clients still wait for their answers. */
+  /**
+   * A long time without a request from any client may be a jump of log time, during which clients still wait for their
+   * answers. So only `answerPauseMs` of it counts: after a jump of an hour, all answers are one minute older.
+   */
   #skipPause(logTimeMs: number): void {
     const skippedMs = logTimeMs - this.#lastMs - StateLimits.answerPauseMs;
     if (skippedMs <= 0) return;
@@ -139,6 +146,7 @@ export class ResultTable implements LargeStateTable {
     if (expired > 0) this.#clients = withoutFirst(clients, expired);
   }
 
+  /** Drops the answers for which the client no longer waits. */
   #raise(client: ClientAnswers, open: number): void {
     client.open = open;
     // Answers are in log order, which is nearly the order of their numbers. One that comes after a higher number is

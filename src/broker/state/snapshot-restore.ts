@@ -27,7 +27,9 @@ export interface SnapshotParts {
   readonly groups: Uint8Array;
   readonly segments: Uint8Array;
   readonly settings: readonly (readonly [string, number])[];
+  /** The tombstones of topics. */
   readonly gone: readonly PackedRecord[];
+  /** The packed form of each table that is saved under its own name. */
   readonly added: ReadonlyMap<AnyStateTable, Uint8Array>;
 }
 

@@ -1,3 +1,13 @@
+/**
+ * Writes snapshots of the state, which save replaying the log. `snapshot-restore.ts` reads them.
+ *
+ * There are two phases, both in steps. copyState() makes a quick copy while no entry is applied. packState() then
+ * serialises the copy while apply goes on.
+ *
+ * A snapshot is one MessagePack list: the feature level, the head, topics, producers, consumer groups, segments and
+ * settings. From level 2 on, the tombstones of topics and the membership follow, and from level 3 on the *added* tables
+ * of all later features, each under its name.
+ */
 import type { Budget, Task } from '../../base/task.ts';
 import { LevelOf } from '../admin/settings/state/feature-level.ts';
 import { packRecord, placesOf } from '../admin/topics/state/topic-records.ts';

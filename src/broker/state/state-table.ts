@@ -71,7 +71,8 @@ export function resultOf(code: ErrorCode | null, results = NO_RESULTS): CommandR
 }
 
 /**
- * Applies the commands of a feature, which their definitions list. `placed` is empty except for a delivery entry.
+ * Applies the commands of a feature. `S` is the set of their definitions, from the feature's `commands.ts`. `placed` is
+ * empty except for a delivery entry.
  */
 export interface CommandHandler<S> {
   handle(command: CommandsIn<S>, entry: AppliedEntry, placed: PlacedReferences): CommandResult;
@@ -90,7 +91,10 @@ export interface PlacedReferences {
   referencePosition(i: number): number;
 }
 
-/** Receives stored batches whose messages must stay invisible for the time being. Their sequence has been checked. */
+/**
+ * A table that receives stored batches which must not enter their queue yet: delayed messages and half messages. Their
+ * sequence has been checked.
+ */
 export interface DeferredBatches {
   /** @param flag the BatchFlag of the deferral @returns an error number, 0 = accepted */
   defer(flag: number, entry: AppliedEntry, queue: QueueState, count: number): number;

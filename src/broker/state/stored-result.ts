@@ -1,13 +1,13 @@
 import type { TopicRecord } from '../../routing/records.ts';
 
-/** The result of a request that was executed. */
+/** The answer to an executed request, which `ResultTable` remembers in case the client repeats the request. */
 export interface StoredResult {
   /** Index of the entry that executed it. */
   readonly index: number;
   /** Results of the state machine. */
   readonly results: readonly number[];
-  /** Further data from the leader that proposed the entry. */
+  /** Further numbers that the response needs, from the leader that proposed the entry. */
   readonly note: readonly number[];
-  /** The topic that was created or changed, as it was then. */
+  /** For a `topicCreate` or `topicUpdate` of an old log: the topic as the command has left it. Otherwise null. */
   readonly topic: TopicRecord | null;
 }

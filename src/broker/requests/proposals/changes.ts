@@ -11,19 +11,22 @@ export type Logged = readonly [event: EventName, fields: EventFields];
 /** A request that changes the replicated state with one command. */
 export interface Change<T> {
   /**
-   * A function examines the state first, which a repetition of an applied request must not do. It throws a LedgerError
-   * to refuse the request, or returns a code, which is logged and answered as if apply had refused the command.
+   * The command, or a function that derives it from the state. The function is not called for a repetition of an
+   * applied request, which could fail against the state that its first attempt has changed. It throws a LedgerError to
+   * refuse the request, or returns a code, which is logged and answered as if apply had refused the command.
    */
   readonly command: PlainCommand | (() => PlainCommand | ErrorCode);
-  /** A code that `command` returns is answered only behind a read barrier. */
+  /** A code that `command` returns is answered only after a read barrier, so that no deposed leader refuses wrongly. */
   readonly confirmsRefusal?: boolean;
-  /** Remembered with the outcome: a repetition finds it in `before`. */
+  /** Numbers that the response needs. They are stored with the answer, and a repetition finds them in `before`. */
   readonly note?: readonly number[];
-  /** The histories of jobs name the requester. */
+  /** The entry names the requester, for the histories of the jobs that it changes. */
   readonly namesUser?: boolean;
-  /** The event gets the requester and the error, too. null: the request is too frequent for the log. */
+  /**
+   * The event for the operator's log, which also gets the requester and the error. null: the request is too frequent.
+   */
   readonly logged: Logged | null;
-  /** What the usual text of an error names. */
+  /** The topic, group and so on that the standard text of an error names. */
   readonly subject?: Subject;
   /** The text of an error that only this request can explain; undefined selects the usual text. */
   cause?(code: ErrorCode, results: readonly number[]): string | undefined;

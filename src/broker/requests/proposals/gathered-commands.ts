@@ -7,17 +7,17 @@ import type { Asked, CommandDone, PendingCommands, Proposed } from './pending-co
 const MAX_IN_FLIGHT = 3;
 /** Maximum number of requests in one entry. */
 const MAX_REQUESTS = 1_024;
-/** No request is added to an entry with this many numbers. A single command can have more. */
+/** No request is added to an entry whose commands have this size, by sizeOf(). A single command can be larger. */
 const MAX_SIZE = 4_096;
 /**
- * An outcome in a list counts as this many numbers. That keeps the references of an entry far below their limit, and
- * its apply short.
+ * The size of one transaction's outcome. It keeps the references of an entry far below their limit, and its apply
+ * short.
  */
 const OUTCOME_SIZE = 4;
 /**
- * The backlog has room for `maxPendingCommands` requests of this many numbers. Larger requests are refused when the
- * backlog would exceed that size. Others are limited only by their count, so that long lists cannot block the
- * acknowledgements of other clients.
+ * The waiting commands may have `maxPendingCommands` times this size in all. Only a request above this size is refused
+ * for that limit. Smaller ones are limited by their count alone, so that one client's long lists cannot block the
+ * acknowledgements of the others.
  */
 const ORDINARY_SIZE = 64;
 
@@ -29,11 +29,13 @@ const ORDINARY_SIZE = 64;
 export class GatheredCommands {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
+  /** Entries that were proposed here and have no result yet. */
   #inFlight = 0;
+  /** Commands for the next entries, oldest first. */
   #waiting: Proposed[] = [];
   /** Sum of sizeOf() of the waiting commands. */
   #waitingSize = 0;
-  /** The waiting commands are urgent, whatever their requests say. */
+  /** hurry() was called while commands were waiting, so their entries are urgent too, even if they have `mayWait`. */
   #isHurried = false;
 
   constructor(context: BrokerContext, commands: PendingCommands) {
@@ -52,7 +54,10 @@ export class GatheredCommands {
     } else done('BUSY', [], 0, null);
   }
 
-  /** The commands that were given so far do not wait for other entries any longer. */
+  /**
+   * A command with `mayWait` lets its write group stay open for a while, so that it can share a disk write. This ends
+   * that wait for all commands that were given so far.
+   */
   hurry(): void {
     this.#isHurried = this.#waiting.length > 0;
     this.#context.replica.hurry();
@@ -94,6 +99,7 @@ export class GatheredCommands {
   }
 }
 
+/** A measure of the work to apply a command: about the number of its receipts or outcomes. */
 function sizeOf(command: PlainCommand): number {
   if (command.type === 'transactionOutcomes') return OUTCOME_SIZE * command.transactions.length;
   if (command.type === 'transactionPass') return OUTCOME_SIZE * command.passed.length;

@@ -24,8 +24,12 @@ import { ANY_REQUEST, refusalError } from '../refusals/causes.ts';
 import type { Session } from '../session.ts';
 
 /**
- * `error` null = applied; `results` are those of the state machine. `before`: an earlier attempt of the request was
- * applied, at that answer's index; the results that the leader prepared for this attempt do not count.
+ * Receives the outcome of a proposed command.
+ * @param error null if the command was applied and has succeeded
+ * @param results the numbers that the command's handler has returned
+ * @param index of the entry; 0 if the command was rejected before the log, or its outcome is unknown
+ * @param before the stored answer, if an earlier attempt of the request was applied instead. `index` and `results` are
+ *   then those of that attempt, and whatever the leader has prepared for this attempt does not count
  */
 export type CommandDone = (
   error: ErrorCode | null,
@@ -34,11 +38,11 @@ export type CommandDone = (
   before: StoredResult | null,
 ) => void;
 
-/** How a repeated attempt of the request behind a command is recognised. */
+/** What a proposal needs to know about the request behind its command. */
 export interface Asked {
-  /** null: the request has no key. */
+  /** Recognises a repeated attempt of the request (`../../state/result-table.ts`); null: the request has no key. */
   readonly key: RequestKey | null;
-  /** Values that the response needs in addition to the command's results. */
+  /** Values that the response needs in addition to the command's results. They are stored with the answer. */
   readonly note?: readonly number[];
   /** An earlier attempt was applied, but its effect is no longer of use: apply the command again. */
   readonly redo?: boolean;
@@ -79,20 +83,24 @@ interface Applied {
   readonly before: StoredResult | null;
 }
 
-/** A barred leader proposes only these. They change nothing that a client sees. */
+/** A barred leader (see `Leadership`) proposes only these commands. They change nothing that a client sees. */
 const PASS_THE_BAR: ReadonlySet<string> = new Set(['historyBegin', 'superseded', 'reinstated', 'takenBack']);
 const NOTHING_ASKED: Asked = { key: null };
 
 /**
- * Commands that are proposed but not applied yet. Their callbacks run at the end of a run of entries, when the state
- * may be read.
+ * The way by which the leader's services change the replicated state. propose() checks that a command may be written,
+ * appends it to the log, and remembers its callback. The state machine reports each result to applied(). The callbacks
+ * run later, in afterApply(), when a run of entries has ended and the state may be read. If the leadership ends first,
+ * they get OUTCOME_UNKNOWN.
  */
 export class PendingCommands implements Lifecycle {
   readonly #context: BrokerContext;
   readonly #hasRoomFor: (command: PlainCommand) => boolean;
+  /** Entries that are proposed but not applied yet, in the order of the log. */
   readonly #waiting = new Fifo<Waiting>();
+  /** Results whose callbacks wait for afterApply(). */
   #applied: Applied[] = [];
-  /** Truncations in flight: index of the entry → the log's start after it. */
+  /** Trims in flight: index of the entry → the log's start after it. */
   readonly #trims = new Map<number, number>();
   /** Changes of extended retentions in flight: indexes of their entries. */
   readonly #retentions = new Set<number>();
@@ -191,13 +199,17 @@ export class PendingCommands implements Lifecycle {
     return index;
   }
 
+  /** A leader that is not ready must still be able to propose the commands that make it ready, or that stop it. */
   #needsNoReadiness({ type }: PlainCommand): boolean {
     const { leadership } = this.#context;
     if (leadership.isEstablished) return PASS_THE_BAR.has(type);
     return leadership.hasAppliedNoop && type === 'featureLevelRaise';
   }
 
-  /** What was planned without an extended retention would delete messages that an operator was told are retained. */
+  /**
+   * A new extended retention and the deletion of messages are never in flight together. The deletion was planned
+   * without that retention, so it could remove messages after an operator was told that they are retained.
+   */
   #retentionConflict(command: PlainCommand): ErrorCode | null {
     if (command.type === 'retentionSet')
       return this.#trims.size > 0 || this.some(({ type }) => type === 'thin') ? 'NOT_READY' : null;
@@ -257,9 +269,9 @@ export class PendingCommands implements Lifecycle {
   }
 
   /**
-   * Whether retention may remove the entries that the references point at before an entry proposed now is applied.
-   * Entries of delayed messages and open transactions are never removed, but a caller that found a message in its queue
-   * must look again.
+   * Whether a trim, applied or in flight, removes an entry that one of the references points at. A caller that has
+   * found a message in its queue must ask this before it proposes a reference to it. Delayed messages and open
+   * transactions need no such check, because their entries are never removed.
    */
   mayBeTrimmed(references: readonly DeliveryReference[]): boolean {
     const { state } = this.#context;
@@ -267,6 +279,7 @@ export class PendingCommands implements Lifecycle {
     return references.some(({ position }) => state.relocated.placeOf(position) < begin);
   }
 
+  /** Called for each applied command, also for those of other leaders, which it ignores. */
   applied(index: number, error: number, results: readonly number[], before: StoredResult | null): void {
     const waiting = this.#waiting.first;
     if (waiting?.index !== index) return;

@@ -27,6 +27,9 @@ export interface ProposalSource {
 }
 
 /**
+ * Drives the delivery of delayed messages, for the delay levels and for the wheel (`../../sending/delay`). The source
+ * builds each entry from what is due. The loop decides when to ask it, and retries after failures.
+ *
  * Proposes entries that must be applied in order, a few of them in flight. When one fails, those after it fail too, and
  * the loop starts again from the state. Runs on the leader. An entry may be proposed twice, so applying it again must
  * have no effect.
@@ -36,11 +39,14 @@ export class ProposalLoop implements Deadline {
   readonly #commands: PendingCommands;
   readonly #source: ProposalSource;
   inFlight = 0;
+  /** The first error among the entries in flight. While it is set, nothing more is proposed. */
   #cause: ErrorCode | null = null;
   #running = false;
   /** run() was called during a run, which may have read older state: run again. */
   #again = false;
-  /** Something is due by the clock, but not by proposableLogTimeMs(): check again when entries were applied. */
+  /**
+   * Something is due by the clock, but not yet by proposableLogTimeMs(). The owner calls run() after the next apply.
+   */
   awaitsApply = false;
   readonly awaitsLogTime = true;
   dueMs = 0;
@@ -133,7 +139,7 @@ export class ProposalLoop implements Deadline {
     deadlines.set(this, RETRY_MS);
   }
 
-  /** @param dueMs log time */
+  /** Runs the loop again when something may be due. @param dueMs log time */
   sleepUntil(dueMs: number): void {
     if (this.#cause !== null) return;
     const { replica, deadlines } = this.#context;

@@ -76,6 +76,7 @@ type Cause = (context: BrokerContext, subject: Subject) => string;
 /** Maximum number of names that a text lists. */
 const MAX_LISTED = 3;
 
+/** The first few names, and the number of the others. */
 export function listed(names: readonly string[]): string {
   return names.length <= MAX_LISTED
     ? names.join(', ')

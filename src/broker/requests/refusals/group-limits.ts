@@ -1,3 +1,6 @@
+/**
+ * The texts of TOO_MANY for topics and consumer groups: which limit of the state is reached, and what helps.
+ */
 import { dlqTopicOf, retryTopicOf } from '../../../protocol/names.ts';
 import { StateLimits } from '../../limits.ts';
 import type { BrokerStateMachine } from '../../state/state-machine.ts';

@@ -37,6 +37,7 @@ export function joinCause(context: BrokerContext, session: Session, code: ErrorC
   return `the members of consumer group ${group.name} that differed from this one have just left; join again`;
 }
 
+/** How a member differs from the one that wants to join, as the rest of a sentence; null if it does not. */
 function differenceOf(
   { plan }: GroupState,
   other: MemberState,

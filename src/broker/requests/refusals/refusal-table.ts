@@ -14,9 +14,12 @@ import {
 } from '../../../protocol/operations.ts';
 import { Episodes } from '../../admin/diagnosis/episodes.ts';
 
+/** A row is dropped after this time without a further refusal. */
 const KEPT_MS = 600_000;
 /**
- * Clients retry within the pause. Their periodic refresh of routes, which may name a deleted topic, is less frequent.
+ * A refusal is *ongoing* if one client has got it `count` times, over at least `forMs`, with no pause above `pauseMs`.
+ * A client that retries does so within that pause. Its periodic refresh of routes, which may name a deleted topic, is
+ * less frequent, and so does not count.
  */
 const ONGOING = { count: 3, forMs: 3_000, pauseMs: 15_000 } as const;
 const MAX_DETAIL_CHARACTERS = 600;
@@ -24,7 +27,7 @@ const MAX_DETAIL_CHARACTERS = 600;
 const MAX_TOPICS = 16;
 
 const NAMES: ReadonlyMap<number, string> = new Map(Object.entries(Op).map(([name, op]) => [op, name]));
-/** Applications need these, besides the operations that move messages. */
+/** *Traffic* is what an application needs to run: these operations, and those that move messages. */
 const TRAFFIC: ReadonlySet<number> = new Set([
   Op.hello,
   Op.route,
@@ -65,13 +68,15 @@ type Subjects = { readonly [Name in 'group' | 'topic' | 'topics' | 'parts']?: Fi
 type Last = Omit<Refused, 'count' | 'forMs' | 'agoMs' | 'isOngoing'>;
 
 /**
+ * Lets the diagnosis show which requests of clients fail, and why.
+ *
  * Counts the refusals of the last minutes by code, topic, consumer group and user. The gateway reports them as it sends
  * the answers, so no service can forget to. At the limit, the row that has been quiet for longest is dropped.
  */
 export class RefusalTable {
   readonly #clock: Clock;
   readonly #rows: Episodes<Last>;
-  /** By row and client. The event is the key of the row. */
+  /** The same refusals by row and client, to tell which rows are ongoing. The event is the key of the row. */
   readonly #streaks: Episodes<string>;
 
   constructor(clock: Clock) {
@@ -121,7 +126,10 @@ export class RefusalTable {
       .filter((row) => !isNewEpoch(row) && !isLostRace(row));
   }
 
-  /** A client asks for a topic alone when it wants to use it. Without the route, it fails the send itself. */
+  /**
+   * Counts a route request that has not found its only topic. A client asks for a topic alone when it wants to use it.
+   * Without a route it fails the send itself, so the broker would see no refusal.
+   */
   #routed(asker: Asker, request: Asked, { topics, refused }: RouteResponse): void {
     const [topic, other] = (request.body as { readonly topics: readonly string[] }).topics;
     if (topic === undefined || other !== undefined || topics.length > 0) return;
@@ -142,7 +150,7 @@ export class RefusalTable {
     code: ErrorCode,
     detail: string,
   ): void {
-    // A page shows its own errors, and looking at it must not add evidence.
+    // The dashboard shows its own errors. Looking at it must not add to the problems that it reports.
     if (agent === DASHBOARD_AGENT) return;
     const isTraffic = request !== null && (TRAFFIC.has(request.op) || operationOf(request.op)?.movesMessages === true);
     // Look-ups go to all broker groups, and internal topics exist from their first message on. There, "not found" is an

@@ -52,6 +52,7 @@ export function recordCause(context: BrokerContext, code: ErrorCode, record: Top
   );
 }
 
+/** Which value of the change is not allowed; null if all are. */
 function valueFault({ state }: BrokerContext, change: TopicChange): string | null {
   const { topic: name, queues = -1, perm = -1, replication = -1, messageType } = change;
   const topic = state.topics.named(name);
