@@ -22,6 +22,7 @@ export interface ArchivePort {
 
 /** What the broker needs of the watch for another site (src/standby). */
 export interface SitePort {
+  /** Whether the other site may have taken this broker group over. Clients learn it when they connect. */
   readonly mayBeReplaced: boolean;
   compare(request: RequestBody<'siteStanding'>): ResponseBody<'siteStanding'>;
 }
@@ -44,6 +45,10 @@ export class ArchiveService {
     this.#archive = archive;
   }
 
+  /**
+   * For `ledgermq archive sync`: starts an upload, and says whether the archive has the log up to a log time. The time
+   * 0 stands for the present.
+   */
   sync(request: RequestBody<'archiveSync'>): Answer<'archiveSync'> {
     const { replica, state, leadership } = this.#context;
     if (!leadership.isEstablished) checkReady(this.#context);
@@ -57,6 +62,7 @@ export class ArchiveService {
     return { logTimeMs, isDone, progress: this.#archive.progress() };
   }
 
+  /** Answers a client that compares the leaders of two sites, to find the one that is replaced (src/client/sites). */
   standing(request: RequestBody<'siteStanding'>): Answer<'siteStanding'> {
     const { leadership, state } = this.#context;
     if (!leadership.isEstablished) checkReady(this.#context);
@@ -64,6 +70,7 @@ export class ArchiveService {
     return this.site?.compare(request) ?? { generation, isStopped: supersededBy > 0, challenge: '' };
   }
 
+  /** For `ledgermq cluster resume`. With `isCheck`, it only reports the suspension (`held`), and changes nothing. */
   resume({ isCheck, takesBack = false, keepsOffsets = false }: RequestBody<'clusterResume'>): Answer<'clusterResume'> {
     const { leadership, state } = this.#context;
     if (leadership.isEstablished && state.archive.supersededBy > 0)
@@ -98,7 +105,9 @@ export class ArchiveService {
     });
   }
 
-  /** Leader only. Rejects with a LedgerError. */
+  /**
+   * Lets the uploader and the watch for the other site write their commands. Leader only. Rejects with a LedgerError.
+   */
   async commit(
     command: CommandIn<typeof ARCHIVE_COMMANDS, 'historyBegin' | 'superseded' | 'reinstated'>,
   ): Promise<void> {

@@ -18,16 +18,16 @@ import { DEFAULT_RESULTS } from './extended/state/retentions.ts';
 import type { DiskPressure } from './plan.ts';
 import { ReturningSpace } from './returning-space.ts';
 
-/** The disks of the group's replicas. */
+/** The limits for the disks of the broker group's replicas, and the means to measure them. */
 export interface DiskWatermark {
   /**
-   * Disk use above which the oldest segments are removed, whatever they contain; 1…99. null: DISK_THRESHOLDS. 0: no
-   * threshold at all.
+   * The setting `retentionDiskPercent`: the disk use above which the oldest segments are removed, whatever they
+   * contain; 1…99. null: DISK_THRESHOLDS apply. 0: no threshold at all.
    */
   readonly percent: number | null;
   /** Free space below which a replica takes no messages. Default: 0. */
   readonly reserveBytes?: number;
-  /** Default: work does not go on to the end of the open segment. */
+  /** Size of a segment. Without it, nearly full disks stop work even within the open segment (see DiskGuard). */
   readonly segmentBytes?: number;
   /** Space on the leader's disk. If it rejects with a DiskError, nothing is trimmed because of that disk. */
   space(): Promise<DiskSpace>;
@@ -35,7 +35,7 @@ export interface DiskWatermark {
    * Space on the disks of the other voters, as far as they reported it recently. `position`: the end of their log then.
    */
   others?(): readonly (DiskSpace & { readonly position?: number | undefined })[];
-  /** Default: as many as there are known disks. */
+  /** The number of voters. Default: as many as there are known disks. */
   voters?(): number;
   /**
    * The position of the first file that this replica still has, even if it is about to delete it. It follows a trim
@@ -68,31 +68,35 @@ const MEASURED_SHARE = 1 / 16;
 const QUOTA_SHARE = 0.05;
 
 /**
- * Measures the disks of all replicas at the leader, and decides what may still be written. Freeing space needs a
- * committed trim and a snapshot. So the leader refuses more and more as the disks fill, and a majority always has room
- * for the way out. `disk-thresholds.ts` has the stages.
+ * Keeps the disks from filling so far that no space can be freed any more. At the leader, it measures the disks of all
+ * replicas, and decides what may still be written. Sends ask `sendRefusal`, other commands ask admits(), and each check
+ * of retention asks check() how much space it must free.
  *
- * Steps through needed segments free nothing, and even lose space, since a copy needs a reference (`growthOf()`). They
- * reach the garbage behind those segments if the disks have room for one span, and for the *growth* of all copies. That
- * room is kept for them:
+ * Freeing space needs a committed trim and a snapshot, and both take space. So the leader refuses more and more as the
+ * disks fill, and a majority always has room for this *way out*. `disk-thresholds.ts` has the stages.
+ *
+ * Finished messages may lie behind old segments that are still needed. Retention then advances in *steps* (`plan.ts`):
+ * each copies one span of the log to its head, and deletes the original. A step frees nothing, and even loses space,
+ * since a copy needs a reference (`growthOf()`). The steps reach the finished messages if the disks have room for one
+ * span, and for this *growth* of all copies. That room is reserved for them:
  *
  *  - Until retention knows the growth, sends leave a tenth of the volume. Within the manual's rule for sizing, the
  *    growth is about that much at worst: the rule counts more than 400 bytes for a message, in half of the volume.
  *  - During the steps, sends and new work leave the largest span and the growth, besides their parts of the reserve.
- *  - A step returns its span, and loses only its own part of the growth. So the next one has room, too.
- *  - A compressed span returns less. So each replica compresses the copies as its disk nears the reserve
- *    (`log/compression`).
+ *  - A step frees its span, and loses only its own part of the growth. So the next one has room, too.
+ *  - A compressed span frees less than its copies take. So each replica compresses the copies as its disk nears the
+ *    reserve (`log/compression`).
  *
- * Without steps, consuming is the way out. Workers write mostly padding, which is compressed away when their segment is
- * closed. So all work goes on to the end of the open segment if the last part of the reserve is left then. Stopping
- * earlier would keep the padding for ever.
+ * Without steps, consuming is the way out. Workers write small entries, so their writes are mostly padding, which is
+ * compressed away when their segment is closed. So all work goes on to the end of the open segment if the last part of
+ * the reserve is left then. Stopping earlier would leave the segment open, and keep the padding for ever.
  */
 export class DiskGuard implements Deadline, Lifecycle {
   readonly #context: BrokerContext;
   readonly #watermark: DiskWatermark | null;
   /** Free space on the fullest disk that a commit needs, or on the leader's own disk if that has less. */
   #freeBytes = Number.POSITIVE_INFINITY;
-  /** The part of that which can be used before sends may be refused. */
+  /** The space that can still be used before sends may be refused. */
   #spareBytes = Number.POSITIVE_INFINITY;
   /** End of the open segment, if the disks have room to fill it; otherwise 0. */
   #fillableEnd = 0;
@@ -118,7 +122,7 @@ export class DiskGuard implements Deadline, Lifecycle {
    */
   #knewGrowth = false;
   readonly returning: ReturningSpace = new ReturningSpace();
-  /** Of the usable space, on the fullest disk that a commit needs. */
+  /** The used part of the space outside the reserve, on the fullest disk that a commit needs. */
   usedPercent = 0;
   /** Size of the smallest known volume; null before the first measurement. */
   smallestBytes: number | null;
@@ -155,7 +159,7 @@ export class DiskGuard implements Deadline, Lifecycle {
     return isRecent && mayEndSoon ? 'BUSY' : 'DISK_FULL';
   }
 
-  /** The quota of results unless an operator sets one, and that of unread topics. */
+  /** The quota of unread topics, and that of job results unless an operator sets one. */
   get defaultQuotaBytes(): number {
     const diskBytes = this.smallestBytes ?? Number.POSITIVE_INFINITY;
     const logBytes = Math.min(diskBytes, this.#context.state.setting('retentionBytes') || diskBytes);
@@ -176,7 +180,7 @@ export class DiskGuard implements Deadline, Lifecycle {
     return this.#wayOut.isStepping;
   }
 
-  /** Keeps the space that retention needs from now on. */
+  /** Retention calls it with what its plan needs. The guard reserves that space until the next call. */
   keepOpen(wayOut: WayOut): void {
     if (wayOut !== this.#wayOut) this.#measureAt = 0;
     this.#wayOut = wayOut;
@@ -196,6 +200,7 @@ export class DiskGuard implements Deadline, Lifecycle {
     this.#trimAwaitsDelivery = true;
   }
 
+  /** Whether the disks have room for a command, by its kind of work (RESERVE_LEFT in `disk-thresholds.ts`). */
   admits(command: PlainCommand): boolean {
     if (this.#admitsAll) return true;
 
@@ -208,6 +213,7 @@ export class DiskGuard implements Deadline, Lifecycle {
   get #admitsAll(): boolean {
     const { backlogPolicies, endPosition } = this.#context.state;
     const hasRoom = this.#freeBytes >= RESERVE_LEFT.newWork * this.#reserveBytes || endPosition <= this.#fillableEnd;
+    // If no backlog is kept, retention frees space by deleting old messages, so consumers need not be stopped.
     return (hasRoom && !this.#yieldsToSteps) || !backlogPolicies.keepsAny;
   }
 
@@ -285,6 +291,7 @@ export class DiskGuard implements Deadline, Lifecycle {
     const byThresholds = percent === null;
     const canTrim = byThresholds && state.segments.starts.length > 1;
     const { isStepping, growthBytes } = this.#wayOut;
+    // A refusal goes on until the disks are below the threshold, unless it began while the growth was unknown.
     const refusesNow = this.refusesSends && this.#knewGrowth;
     this.#knewGrowth = Number.isFinite(growthBytes);
 
@@ -326,7 +333,10 @@ export class DiskGuard implements Deadline, Lifecycle {
     return leftBytes >= RESERVE_LEFT.runningWork * reserveBytes ? segmentEnd : 0;
   }
 
-  /** Space for the rest of the running copies, and for the next step. */
+  /**
+   * The space that counts as used because retention will need it: for the rest of the running copies, and for the next
+   * step. Files that are about to be deleted are deducted from the need of that step.
+   */
   #promisedBytes(isStepping: boolean): number {
     const { observations, replica, state } = this.#context;
     const start = state.startPosition();

@@ -1,4 +1,8 @@
-/** How the use of a group's disks is judged: volumes count without their reserve, and the majority decides. */
+/**
+ * The arithmetic by which `disk-guard.ts` judges the disks of a broker group. Volumes count without their reserve, and
+ * the majority decides. With 10, 40 and 70 GB free on three replicas, a commit needs the two best disks, so 40 GB
+ * count.
+ */
 
 import type { DiskSpace } from '../../../io/disk.ts';
 import { DISK_THRESHOLDS, RESERVE_LEFT, usablePart, usedPercent } from './disk-thresholds.ts';
@@ -20,8 +24,9 @@ export interface Volumes {
   readonly promisedBytes: number;
 }
 
-/** What decides about sends, besides the free space. */
+/** The inputs of mustRefuseSends(), besides the free space. */
 export interface SendFacts {
+  /** Sends are refused already. That goes on until the disks are below the threshold. */
   readonly refusesNow: boolean;
   /** The standard thresholds apply, and the log has segments to delete. */
   readonly canTrim: boolean;
@@ -32,10 +37,17 @@ export interface SendFacts {
 /** Space to free so that no disk is above `percent`. */
 export const excessOfAny = (volumes: Volumes, percent: number): number => excessBytes(usableOf(volumes), percent, 0);
 
-/** Space to free so that the disks which decide about unconsumed messages are not above `percent`. */
+/**
+ * Space to free so that only a minority of the disks is above `percent`. Such a trim deletes unconsumed messages, so
+ * one full disk of three must not cause it.
+ */
 export const excessOfDeciding = (volumes: Volumes, percent: number): number =>
   excessBytes(usableOf(volumes), percent, Math.floor((volumes.voters - 1) / 2));
 
+/**
+ * Sends stop at the reserve. Above DISK_THRESHOLDS.refusing they stop earlier, if they would take the space that the
+ * copies of retention need.
+ */
 export function mustRefuseSends(volumes: Volumes, { refusesNow, canTrim, growthBytes }: SendFacts): boolean {
   const spareBytes = majorityFreeBytes(volumes) - volumes.reserveBytes - volumes.promisedBytes;
   if (spareBytes < 0) return true;
@@ -73,8 +85,9 @@ export function majorityUsedPercent(volumes: Volumes): number {
 }
 
 /**
- * @param maxGrownBytes a replica that is far behind may compress most of what it lacks, so that is no reason to delete
- * messages
+ * The volumes without their reserve, the promised space and the log's growth since their report.
+ * @param maxGrownBytes limits the growth that counts. A replica that is far behind may compress most of what it lacks,
+ * so its lag is no reason to delete messages
  */
 const usableOf = ({ spaces, reserveBytes, promisedBytes }: Volumes, maxGrownBytes = reserveBytes): DiskSpace[] =>
   spaces.map(({ freeBytes, grownBytes, totalBytes }) =>

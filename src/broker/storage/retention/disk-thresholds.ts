@@ -56,6 +56,7 @@ export const usablePart = ({ freeBytes, totalBytes }: DiskSpace, reserveBytes: n
 });
 
 /**
+ * Finds how far crowded disks may trim the log without deleting an unconsumed message (the stage `cleaning`).
  * @returns the last start of a segment, up to `wanted`, before which every consumer group has consumed everything; null
  * if there is none
  */
@@ -71,8 +72,8 @@ export function* consumedUpTo(state: BrokerStateMachine, wanted: number, budget:
 }
 
 /**
- * No group consumes the queues in which delayed messages wait, or those of results: the trim copies what is still
- * needed.
+ * Whether all groups have consumed these queues up to `ends`. The queues in which delayed messages wait, and those of
+ * results, have no consumers. They count as consumed, because the trim copies what is still needed of them.
  * @param ends pairs [queue key, offset]
  */
 function* isConsumed(

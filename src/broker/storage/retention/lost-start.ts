@@ -1,8 +1,11 @@
 /**
- * A follower on a full disk deletes what the leader has trimmed, before it has that trim and the copies before it. If
- * `raft recover` makes it the leader, those entries are lost, and its state refers to segments that no replica has.
- * Readers would wait for them for ever. So its first trim gives them up: apply counts the dropped backlogs as for any
- * forced trim, and ends the timers and transactions there.
+ * Handles a *lost start*: the state refers to oldest segments that no replica has any more. `service.ts` checks for one
+ * before each pass of retention.
+ *
+ * A follower on a full disk deletes what the leader has trimmed, before it has received that trim and the copies before
+ * it. If `raft recover` makes it the leader, those entries are lost, and readers would wait for the deleted segments
+ * for ever. So its first trim gives the segments up: apply counts the dropped backlogs as for any forced trim, and ends
+ * the timers and transactions there.
  *
  * A replica also lacks its oldest segments if their files were lost, and no peer answered at its start. So a leader
  * gives nothing up before all other voters have reported that they lack them, too. Until then it makes no trim at all,
@@ -17,7 +20,7 @@ import type { BrokerStateMachine } from '../../state/state-machine.ts';
 
 const UNITS_PER_READ = 4_096;
 
-/** The place to which the state must follow the files; null: they have all that it refers to. */
+/** The place to which the log must be trimmed so that the state refers to no missing file; null: no trim is needed. */
 export function lostStartOf({ replica, state }: BrokerContext): number | null {
   const filesBegin = replica.startPosition() - BLOCK_BYTES;
   if (filesBegin <= state.startPosition()) return null;
@@ -25,8 +28,9 @@ export function lostStartOf({ replica, state }: BrokerContext): number | null {
 }
 
 /**
- * @returns pairs [bucket, its pending units before `position`]. They stay right, because no such unit can be delivered
- * or moved
+ * Counts the timers of the wheel that were lost with the log before `position`, for the command `trimLost`.
+ * @returns pairs [bucket, its pending units before `position`]. The counts stay right until apply, because no such unit
+ * can be delivered or moved
  */
 export async function lostTimers(context: BrokerContext, position: number): Promise<number[]> {
   const pairs: number[] = [];
@@ -37,7 +41,7 @@ export async function lostTimers(context: BrokerContext, position: number): Prom
   return pairs;
 }
 
-/** The index may lack the lost units, so this counts the others. */
+/** The index may lack the lost units. So this counts the surviving ones, and subtracts them from the bucket's total. */
 async function lostIn({ scheduler, state }: BrokerContext, bucket: number, position: number): Promise<number> {
   const { timers } = state;
   const queue = timers.wheel.known(bucket);
@@ -58,7 +62,8 @@ async function lostIn({ scheduler, state }: BrokerContext, bucket: number, posit
 }
 
 /**
- * For the operator. A timer of the wheel can stand for a batch, and counts as one.
+ * The losses that the broker's log reports to the operator. A timer of the wheel can stand for a whole batch, and
+ * counts as one.
  * @param timers result of lostTimers()
  */
 export function lostCounts(

@@ -9,15 +9,18 @@ interface Consumers {
   count: number;
   /** The group that was counted last. */
   last: GroupState | null;
-  /** By queue id: the number of groups that have an offset there, and the first offset that one of them needs. */
+  /** By queue id: the number of groups that have an offset there. */
   readonly begun: number[];
+  /** By queue id: the first offset that one of the groups needs. */
   readonly lowest: number[];
 }
 
 /**
- * For each queue, the first offset that a consumer group still needs. A group that consumes a topic needs all messages
- * of the queues in which it has no offset: they may have been added while it was away, or its start may take several
- * entries.
+ * For each queue, the first offset that a consumer group still needs. Crowded disks delete consumed messages early, and
+ * `consumedUpTo()` builds one of these at each such check.
+ *
+ * A group that consumes a topic needs all messages of the queues in which it has no offset: the queues may have been
+ * added while the group was away, or its start may take several entries.
  */
 export class NeededOffsets {
   readonly #state: BrokerStateMachine;
@@ -29,14 +32,20 @@ export class NeededOffsets {
     this.#budget = budget;
   }
 
-  /** The result is valid if Groups.rewinds is the same before the first step and after the last. */
+  /**
+   * The work takes several turns. Its result is valid only if no group has moved back meanwhile: `Groups.rewinds` must
+   * be the same before and after.
+   */
   static *of(state: BrokerStateMachine, budget: Budget): Task<NeededOffsets> {
     const needed = new NeededOffsets(state, budget);
     for (const group of state.groups.all()) yield* needed.#add(group);
     return needed;
   }
 
-  /** 0 if no group consumes the queue, since one may still begin to. */
+  /**
+   * The first needed offset of a queue, by its queueKey; 0 if no group consumes the queue, since one may still begin
+   * to.
+   */
   in(key: number): number {
     const consumers = this.#byTopic.get(topicIdOf(key));
     const queueId = queueIdOf(key);
@@ -68,8 +77,8 @@ export class NeededOffsets {
   }
 
   /**
-   * Members that store their offsets themselves may need any message. The offsets of the others are groups of their
-   * own.
+   * A broadcasting member that stores its offsets at the brokers has a group of its own there, which #add() counts. A
+   * member that stores them itself may need any message of its topics.
    */
   *#addBroadcasting(group: GroupState): Task {
     const { groups, topics } = this.#state;

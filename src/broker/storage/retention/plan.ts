@@ -48,6 +48,7 @@ export interface TrimPoint {
   readonly logTimeMs: number;
 }
 
+/** The log as the plan sees it. */
 export interface Log {
   readonly startPosition: number;
   readonly endPosition: number;
@@ -64,13 +65,16 @@ export interface Log {
   diskBytesBefore(position: number): number;
   /** Whether nothing needs the log before this place, except perhaps a backlog. */
   isUnreferred(position: number): boolean;
-  /** Position of the newest segment with a delivery whose bytes lie before this place; 0 if there is none. */
+  /**
+   * Start of the newest segment with a *recent delivery* from before this place: a reference that has put an older
+   * batch into a queue, such as a delayed message that became due. 0 if there is none.
+   */
   newestReferring(position: number): number;
-  /** Whether that part has copies of messages that were delivered before they were copied. */
+  /** Whether the log between two positions has copies of messages that were delivered before they were copied. */
   hasDeliveredCopies(from: number, to: number): boolean;
 }
 
-/** 0 = no limit. */
+/** The settings of retention; 0 = no limit. */
 export interface Limits {
   readonly retentionMs: number;
   readonly retentionBytes: number;
@@ -80,9 +84,9 @@ export interface Limits {
 
 /** The space that retention has to free; 0 = none. */
 export interface DiskPressure {
-  /** By deleting consumed messages. */
+  /** To free by deleting consumed messages only. */
   readonly consumedBytes: number;
-  /** By deleting any messages but a kept backlog. */
+  /** To free by deleting any messages but a kept backlog. */
   readonly dueBytes: number;
   /** An operator has set the threshold for `dueBytes`, so it also deletes a kept backlog. */
   readonly isLimit: boolean;
@@ -100,14 +104,15 @@ export interface Disks extends DiskPressure {
   readonly smallestBytes: number;
 }
 
-/** Short disks delete more than usual, and cannot wait. */
+/** On *short* disks, retention deletes unconsumed messages early, and accepts more copying. */
 export const areShort = ({ isFull, dueBytes }: Pick<Disks, 'isFull' | 'dueBytes'>): boolean => isFull || dueBytes > 0;
 
 export const needsSpace = (disks: Disks): boolean => areShort(disks) || disks.consumedBytes > 0;
 
 /**
- * A trim's two places. Queues lose their messages before `queuesFrom`, although the log keeps its bytes from `position`
- * on.
+ * A trim's two places. The log's files begin at `position`. Queues lose their messages before `queuesFrom`, which is
+ * the same place or a later one. The bytes between the two stay only because recent deliveries refer to them. Commands
+ * call the second place `expired`.
  */
 export interface Extent {
   readonly position: number;
@@ -136,19 +141,21 @@ export interface Cost extends Extent {
   readonly waitingTopic: string;
   /** Messages that were delivered after `queuesFrom`, but stored before `position`. */
   readonly deliveredBytes: number;
+  /** Messages with an extended retention. */
   readonly extendedBytes: number;
-  /** The part of that which keeps results of jobs. */
+  /** The part of `extendedBytes` that is results of jobs. */
   readonly resultBytes: number;
-  /** Unread topics, besides that. */
+  /** Messages of unread topics. They are not part of `extendedBytes`. */
   readonly unreadBytes: number;
   /** Extended retentions beyond their quotas. This trim does not copy them, but narrow steps towards it would. */
   readonly surplusBytes: number;
-  /** Whether the table of relocated batches has room for them. */
+  /** Whether the table of relocated batches has room for the copies. */
   readonly hasRows: boolean;
   /** As in Reach. */
   readonly hasSharedBatches: boolean;
 }
 
+/** All that plan() knows. `reaches` and `costs` are measured only when it asks for them (`Question`). */
 export interface Facts {
   readonly log: Log;
   readonly limits: Limits;
@@ -167,7 +174,7 @@ export interface Facts {
   readonly hasConsumedFailed: boolean;
   /** The last trim had no room to copy the progress of jobs. The plan has no cost for that, so it tries one span. */
   readonly lacksProgressRoom: boolean;
-  /** One for each place, as far as the copies can pay. 'none': no backlog is kept. */
+  /** One for each place, as far as the copies can pay. 'none': no backlog is kept. 'unknown': not measured yet. */
   readonly reaches: readonly Reach[] | 'none' | 'unknown';
   readonly costs: readonly Cost[];
 }
@@ -189,6 +196,7 @@ export interface Trim extends Extent, TrimReason {
   readonly wantedPosition: number;
 }
 
+/** What a trim copies first, as estimated by the plan. */
 export interface Copies {
   readonly bytes: number;
   /** Retained units of backlogs; 0: no backlog is copied. */
@@ -226,7 +234,7 @@ export interface Wait {
   readonly reason: WaitReason;
   /** Where the log would begin if nothing pinned it; null: where it begins now. */
   readonly wantedPosition: number | null;
-  /** For `delayedMessages`. */
+  /** For `delayedMessages`: the topic with most of them. */
   readonly topic?: string;
 }
 
@@ -332,7 +340,7 @@ interface Candidate {
 interface Terms {
   readonly facts: Facts;
   readonly goal: Goal;
-  /** Of COPIED_SHARES. */
+  /** The share of the freed space that copies may take: one of COPIED_SHARES. */
   readonly share: number;
   /** false: extended retentions are given up. */
   readonly keepsExtended: boolean;
@@ -345,12 +353,19 @@ interface Candidates {
   readonly direct: readonly Candidate[];
   /** The trim of the first span. */
   readonly shortest: Candidate;
-  /** The same, but the queues keep all later spans. So it copies no extended retention of those. */
+  /**
+   * Also the trim of the first span, but the queues keep their messages in all later spans. So it need not copy the
+   * extended retentions there.
+   */
   readonly narrow: Candidate;
   /** Trims that are worth steps, if they pay. */
   readonly targets: readonly Candidate[];
 }
 
+/**
+ * Plans the trim for one goal. It tries a trim without copies, then one whose copies pay, then a step towards one.
+ * Otherwise it names what pins the log.
+ */
 function* planFor(facts: Facts, asked: Goal): Planning<Trim | Wait> {
   const { log, disks } = facts;
   const reaches = yield* reachesOf(facts, asked);
@@ -408,6 +423,7 @@ function horizonOf({ log, disks, consumedPosition }: Facts, goal: Goal): number 
   return Math.max(goal.position, deletableTo ?? 0);
 }
 
+/** The reaches for a goal. A forced trim deletes backlogs instead of copying them, so its reaches cost nothing. */
 function* reachesOf(facts: Facts, goal: Goal): Planning<readonly Reach[]> {
   const { log, reaches } = facts;
   if (reaches === 'none' || goal.isForced) {
@@ -486,6 +502,7 @@ function logStartsFor(facts: Facts, goal: Goal, queuesFrom: number): number[] {
   return [copying, sparing].filter((position) => position !== undefined);
 }
 
+/** Whether a log that begins at `start` would exceed a limit by too much, or leave the disks short of space. */
 function isTooLong({ log, limits, disks }: Facts, goal: Goal, start: number): boolean {
   const { retentionBytes, retentionMs } = limits;
   const oldestMs = log.places.find(({ position }) => position > start)?.logTimeMs ?? log.timeMs;
@@ -525,6 +542,7 @@ function* choose(terms: Terms, { direct, shortest, narrow, targets }: Candidates
   return null;
 }
 
+/** Whether the target still pays with the extended retentions beyond their quotas, which narrow steps copy, too. */
 function* isWorthNarrowSteps(terms: Terms, target: Candidate): Planning<boolean> {
   // Forced steps would delete the backlogs of all spans on their way.
   if (terms.goal.isForced && terms.facts.reaches !== 'none') return false;
@@ -533,6 +551,10 @@ function* isWorthNarrowSteps(terms: Terms, target: Candidate): Planning<boolean>
   return yield* pays(terms, target, surplusBytes);
 }
 
+/**
+ * Whether the copies of a trim take at most the allowed share of the space that it frees. With the usual share, a trim
+ * that frees 1 GiB may copy 512 MiB.
+ */
 function* pays(terms: Terms, candidate: Candidate, surplusBytes = 0): Planning<boolean> {
   const { log, disks } = terms.facts;
   const { position } = candidate;
@@ -551,7 +573,7 @@ function* pays(terms: Terms, candidate: Candidate, surplusBytes = 0): Planning<b
   return copyBytes <= terms.share * freedBytes + terms.unpaidBytes;
 }
 
-/** @returns null if they do not fit on the disks or into the state */
+/** @returns the copies of a trim; null if they do not fit on the disks or into the state */
 function* copiesWithin(terms: Terms, candidate: Candidate, roomBytes: number): Planning<Copies | null> {
   const cost = yield* costOf(terms.facts, candidate);
   const bytes = bytesOf(terms, candidate, cost);
@@ -569,7 +591,7 @@ function* costOf({ costs }: Facts, { position, reach }: Candidate): Planning<Cos
   return known ?? (yield { kind: 'cost', position, queuesFrom: reach.position, backlogUnits: reach.units });
 }
 
-/** Unread topics must never stop sends, and have no better claim than a backlog. */
+/** Short disks and forced trims delete unread topics: these must never stop sends, nor outlast a backlog. */
 const keepsUnread = ({ facts, goal }: Terms): boolean => !areShort(facts.disks) && !goal.isForced;
 
 function bytesOf(terms: Terms, { reach }: Candidate, cost: Cost): number {
@@ -603,7 +625,7 @@ function deletesLittle({ isStep, isForced, position, queuesFrom, copies }: Trim,
   return copies.bytes > COPIED_SHARES.usual * log.diskBytesBefore(position);
 }
 
-/** Names the largest part of the copies. */
+/** The reason to wait when no trim pays and fits: the largest part of the copies. */
 function pinnedBy(cost: Cost, backlogBytes: number, isFull: boolean, wantedPosition: number): Wait {
   if (!cost.hasRows) return waitFor('relocationLimit', wantedPosition);
 
@@ -670,14 +692,15 @@ function agedPlace(facts: Facts): number | null {
   return saved(log, placeBeyond(log, periodOf(limits.retentionMs), 0));
 }
 
-/** Whether the oldest segment is overdue, whatever it has. */
+/** Whether the oldest segment is overdue by its age alone, whatever it contains. */
 export const isOverdue = (log: Log, { retentionMs }: Limits): boolean =>
   placeBeyond(log, MAX_AGE * periodOf(retentionMs), 0) !== null;
 
-/** Whether it has been overdue for so long that its trim cannot just be under way. */
+/** Whether the oldest segment has been overdue for so long that its trim cannot just be under way. */
 export const isLongOverdue = (log: Log, { retentionMs }: Limits): boolean =>
   placeBeyond(log, MAX_AGE * periodOf(retentionMs) + segmentMsOf(retentionMs), 0) !== null;
 
+/** The bytes that an overdue trim may copy beyond those that pay; 0 if no trim can be overdue. */
 const unpaidBytesOf = (facts: Facts): number =>
   agedPlace(facts) === null ? 0 : Math.min(OVERDUE_SHARE * facts.disks.smallestBytes, MAX_OVERDUE_BYTES);
 

@@ -6,12 +6,13 @@ const DELETING_SHARE = 1 / 8;
 /** The same in time, for a log that stands still. */
 const DELETING_MS = 1_500;
 
+/** A trim that this leader has made after copying messages. */
 export interface MadeTrim {
   /** The start and the end of the log after it. */
   readonly startPosition: number;
   readonly endPosition: number;
   readonly freedBytes: number;
-  /** Its copies out of compressed segments are so much larger than those. */
+  /** By how much its copies, which are not compressed yet, are larger than the compressed segments that it deleted. */
   readonly expandedBytes: number;
   /** Monotonic time. */
   readonly madeMs: number;
@@ -24,15 +25,16 @@ interface LogExtent {
 }
 
 /**
- * Space that the last steps seem to have taken, but that returns by itself. It must not begin a refusal of sends.
- * Further copies do not rely on it.
+ * Disk space that the last steps of retention seem to have taken, but that becomes free by itself. `disk-guard.ts` adds
+ * it to the measured space, so that it does not begin to refuse sends for nothing. Further copies do not rely on it.
  *
- *  - A follower's report can be two steps old. Their copies count as the log's growth since then, so their trims must
- *    count, too.
+ *  - A follower's report of its disk can be two steps old. The guard deducts the log's growth since the report, which
+ *    includes the copies of those steps. So the space that their trims have freed must count, too.
  *  - Copies out of compressed segments shrink again when their own segment is compressed, which is while the next one
  *    is written.
  */
 export class ReturningSpace {
+  /** Oldest first. A trim is forgotten when a later one deletes the log up to its `endPosition`. */
   #trims: readonly MadeTrim[] = [];
   /** `expandedBytes` of the trim whose copies are being written. */
   expandingBytes = 0;
@@ -56,6 +58,7 @@ export class ReturningSpace {
     }));
   }
 
+  /** The volumes as they will be once this space is free. */
   addTo(volumes: Volumes, { filesBegin, endPosition, segmentBytes }: LogExtent): Volumes {
     const within = (bytes: number): MadeTrim[] => this.#trims.filter((trim) => trim.endPosition > endPosition - bytes);
     const spaces = volumes.spaces.map((space) => {

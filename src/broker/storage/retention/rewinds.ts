@@ -3,10 +3,13 @@ import { type PlainCommand, traitsOf } from '../../state/commands.ts';
 import type { Groups } from '../../streams/groups/state/groups.ts';
 
 /**
- * Whether applying the command may make a group need messages that count as consumed now: Groups.rewinds counts these
- * once they are applied. Commands with references need no `readsFrom`, because a trim is refused at apply if a
- * reference before it refers to the removed part. Nor does a release: its queues are owned, and an owned queue without
- * an offset counts as not consumed.
+ * Whether applying the command may make a group need messages that count as consumed now, as a reset of its offsets
+ * does. Retention asks this of all commands in flight before it deletes consumed messages early. `Groups.rewinds`
+ * counts such commands once they are applied.
+ *
+ * Two kinds of commands need no `readsFrom`. One has references: apply refuses a trim if a new reference points into
+ * the removed part. The other releases a member's queues: they are owned, and an owned queue without an offset counts
+ * as not consumed.
  */
 export function mayRewind(command: PlainCommand, groups: Groups): boolean {
   const { readsFrom } = traitsOf(command);

@@ -103,7 +103,7 @@ const FOLLOWERS_FREE_MS = 5_000;
  * meanwhile.
  */
 const MAX_TRIES = 16;
-/** Reasons that can last until the disks are full. `backlog/watch.ts` reports backlogs. */
+/** Reasons to wait that can last until the disks are full. Backlogs are missing: `backlog/watch.ts` reports them. */
 const LASTING: ReadonlySet<WaitReason> = new Set(['delayedMessages', 'relocationLimit', 'contended', 'failed']);
 /** Reasons that are not worth a report. */
 const IDLE: ReadonlySet<WaitReason> = new Set(['withinLimits', 'freeing']);
@@ -128,16 +128,17 @@ export interface RetentionParts {
   readonly progress: ProgressCopier;
 }
 
-/** One check. */
+/** The working state of one pass. */
 interface Pass {
   /** Aborted with the leadership. */
   readonly signal: AbortSignal;
   readonly startPosition: number;
   /** It began less than HURRIED_CHECK_MS after a step. */
   readonly isEarly: boolean;
-  /** The counters of the state when the pass began: a change may make its plan wrong. */
+  /** `Groups.rewinds` and `ExtendedRetentions.changes` when the pass began: a change may make its plan wrong. */
   readonly rewinds: number;
   readonly retentionChanges: number;
+  /** The kept backlogs that the pass has found, and the gaps that its survey of them has planned. */
   kept: KeptOffsets;
   gaps: PlannedGaps;
   /**
@@ -149,14 +150,17 @@ interface Pass {
   lacksProgressRoom?: true;
 }
 
+/** Runs the passes at the leader, one at a time. Diagnosis reads its obstacles for `ledgermq cluster check`. */
 export class RetentionService implements Deadline, Lifecycle {
   readonly #context: BrokerContext;
   readonly #parts: RetentionParts;
   #pass: Pass | null = null;
+  /** What the last pass tells the next one. `Facts` in `plan.ts` explains both fields. */
   #hasConsumedFailed = false;
   #lacksProgressRoom = false;
+  /** Monotonic time of the last trim. */
   #trimmedMs = Number.NEGATIVE_INFINITY;
-  /** At the last check. */
+  /** The space that the disks needed at the last check. */
   #pressure = NO_PRESSURE;
   /**
    * Bytes that should be removed by now, but cannot be because they contain a kept backlog or something pending refers
@@ -200,7 +204,10 @@ export class RetentionService implements Deadline, Lifecycle {
     return refusesSends || (isCrowded && LASTING.has(wait.reason)) ? wait : null;
   }
 
-  /** The reason to wait, if it keeps finished messages on the disks for longer than the manual promises. */
+  /**
+   * The reason to wait, if it keeps finished messages on the disks for longer than the manual promises
+   * (`state/periods.ts`).
+   */
   get erasureObstacle(): Wait | null {
     const wait = this.#context.observations.retentionWait;
     if (wait === null || IDLE.has(wait.reason)) return null;
@@ -208,7 +215,8 @@ export class RetentionService implements Deadline, Lifecycle {
   }
 
   /**
-   * The age from which messages are deleted soon, and the limit that deletes the most; null if none is.
+   * For the warning that unconsumed messages will soon be deleted: the age from which messages are near a limit
+   * (NEAR_LIMIT), and the limit that would delete the most. null if no message is near one.
    * @param isKept asks for a kept backlog, which only an operator's limits delete
    */
   expiring(isKept = false): NonNullable<Diagnosis['expiring']> | null {
@@ -264,6 +272,7 @@ export class RetentionService implements Deadline, Lifecycle {
     else void this.#giveUp(this.#pass, lostStart);
   }
 
+  /** Trims the log to `position` without copies, because no replica has the segments before it (`lost-start.ts`). */
   async #giveUp(pass: Pass, position: number): Promise<void> {
     const { metrics, state } = this.#context;
 
@@ -405,6 +414,7 @@ export class RetentionService implements Deadline, Lifecycle {
     );
   }
 
+  /** Measures what the plan has asked for. @returns the facts with the answer */
   async #answer(pass: Pass, facts: Facts, question: Question): Promise<Facts> {
     const { backlogCosts, expiry, trimCosts } = this.#parts;
     if (question.kind === 'cost') {
@@ -422,7 +432,10 @@ export class RetentionService implements Deadline, Lifecycle {
     return { ...facts, reaches };
   }
 
-  /** Whether the plan gives something up for a lack of room that the followers' next reports may disprove. */
+  /**
+   * Whether the plan gives up extended retentions or its steps for a lack of room that may not be real: the followers'
+   * reports of their disks may be older than the last trim or refusal. The pass then waits for newer ones.
+   */
   #awaitsFollowers(result: Trim | Wait): boolean {
     const { isStepping, refusedSinceMs } = this.#parts.disks;
     const reportedMs = this.#context.clock.monotonicMs() - FOLLOWERS_FREE_MS;
@@ -460,7 +473,7 @@ export class RetentionService implements Deadline, Lifecycle {
     throw new LedgerError('DISK_FULL', `the disks have no room to copy the progress of unfinished jobs: ${remedy}`);
   }
 
-  /** @returns null if the log was trimmed */
+  /** Proposes a trim that needs no copies. @returns null if the log was trimmed */
   async #proposeAlone(pass: Pass, trim: Trim): Promise<WaitReason | null> {
     const { metrics, state } = this.#context;
     if (this.#isOutdated(pass, trim) || !state.mayTrim(trim.position)) return 'outdated';
@@ -470,7 +483,11 @@ export class RetentionService implements Deadline, Lifecycle {
     return error === null ? null : 'outdated';
   }
 
-  /** @returns null if the log was trimmed */
+  /**
+   * Relocates what is still needed, and proposes the trim. If apply refuses it because of a new reference into the
+   * removed part, that batch is copied, too, and the trim is proposed again.
+   * @returns null if the log was trimmed
+   */
   async #copyAndPropose(pass: Pass, trim: Trim, copies: Copies, erases: boolean): Promise<WaitReason | null> {
     const { metrics, observations, replica, state } = this.#context;
     const { disks, relocation } = this.#parts;
@@ -555,6 +572,7 @@ export class RetentionService implements Deadline, Lifecycle {
 
   // ---- the result ---------------------------------------------------------------------------------------------------
 
+  /** Turns an error of a pass into its reason to wait, and logs the error unless the pass was merely out of date. */
   #reasonOf(pass: Pass, error: unknown, position: number): WaitReason {
     if (error instanceof AssertionError) throw error;
 
@@ -566,6 +584,7 @@ export class RetentionService implements Deadline, Lifecycle {
     return code === 'TOO_MANY' ? 'relocationLimit' : 'failed';
   }
 
+  /** Publishes the result of a pass. While space is being freed, it also brings the next check forward. */
   #end(pass: Pass, result: Trim | Wait, wasOfConsumed = false): void {
     const { clock, metrics, observations, state } = this.#context;
     if (pass !== this.#pass) return;

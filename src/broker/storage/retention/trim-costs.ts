@@ -13,6 +13,7 @@ import { RelocationScan } from './relocation/relocation-scan.ts';
 const REMEMBERED_FACTOR = { roomy: 200, short: 10 } as const;
 const MAX_REMEMBERED_MS = 3_600_000;
 
+/** A cost, with the conditions under which it stays valid. */
 interface Measured {
   readonly cost: Cost;
   readonly endedMs: number;
@@ -23,8 +24,9 @@ interface Measured {
 }
 
 /**
- * Measures, at the leader, the copies that a trim needs besides those of backlogs. It reads indexes and headers, and no
- * bodies.
+ * Answers the plan's question what a trim would have to copy besides backlogs (`Cost` in `plan.ts`): delayed messages,
+ * open transactions, recent deliveries, extended retentions and unread topics. It runs at the leader, and reads indexes
+ * and headers, but no bodies.
  */
 export class TrimCosts {
   readonly #context: BrokerContext;
@@ -50,7 +52,7 @@ export class TrimCosts {
         startPosition === state.startPosition() &&
         areShort(disks) === areShort(now) &&
         needsSpace(disks) === needsSpace(now) &&
-        // An operator's way out takes effect at the next check.
+        // If an operator lowers a retention or deletes the topic that pins the log, the next check must see that.
         retentionChanges === state.retentions.changes &&
         (cost.waitingTopic === '' || state.topics.named(cost.waitingTopic) !== undefined),
     );

@@ -1,6 +1,7 @@
 import { StateLimits } from '../../limits.ts';
 import type { Trim, Wait, WaitReason } from './plan.ts';
 
+/** For each reason why retention waits: the cause, and what an operator can do about it. */
 const CAUSES: { readonly [Reason in WaitReason]: (topic: string) => string } = {
   withinLimits: () => 'no message has reached a limit of the retention. Lower retentionHours or retentionBytes',
   freeing: () => 'the files of deleted messages are still being removed. Wait a moment',

@@ -3,7 +3,9 @@ import type { MessageIdIndex } from '../../ports.ts';
 const SEARCH = { fromTimeMs: 0, toTimeMs: Number.MAX_SAFE_INTEGER, max: 16_384 } as const;
 
 /**
- * The positions of all entries that may have a key, newest first. Only for keys with few entries.
+ * The log positions of all entries that may have a key, newest first. The index has only hashes, so the caller must
+ * check each entry. All positions are collected in memory, so use it only for keys with few entries, such as those of a
+ * job's result or progress.
  * @throws LedgerError INTERNAL
  */
 export async function positionsWithKey(

@@ -7,16 +7,16 @@ import type { BrokerContext } from '../../context.ts';
 import type { MessageIdIndex } from '../../ports.ts';
 import { scopedKeyHash } from '../../sending/dedup/state/indexed-keys.ts';
 
-/** A page ends after this time. */
+/** An answer ends after this time, and names the topic id at which the next request continues. */
 const MAX_PAGE_MS = 500;
 
 type Times = Pick<KeyTopicsRequest, 'fromTimeMs' | 'toTimeMs'>;
 const ALL_TIMES: Times = { fromTimeMs: 0, toTimeMs: Number.MAX_SAFE_INTEGER };
 
 /**
- * Finds the topics that may have a key, among those that the viewer may read. The index mixes the topic into each hash,
- * so this looks once for each topic. It reads no message: a topic may be named although its message is gone, or has
- * another key with the same hash.
+ * The first step of a search by key that names no topic: finds the topics that may have the key, among those that the
+ * viewer may read. The index mixes the topic into each hash, so it is searched once for each topic. No message is read:
+ * a topic may be named although its message is gone, or has another key with the same hash.
  * @throws LedgerError BAD_NAME (key), INTERNAL (the index is damaged)
  */
 export async function topicsWithKey(
@@ -46,7 +46,9 @@ function keyTest(ids: MessageIdIndex, { key, fromTimeMs, toTimeMs }: KeyTopicsRe
   return (topicId) => isIndexed(ids, topicId, hash, { fromTimeMs, toTimeMs });
 }
 
-/** The tables have the keys that are taken, and the index also has those of jobs that have ended. */
+/**
+ * The state's tables have the deduplication keys that are taken now. The index also has those of jobs that have ended.
+ */
 function dedupKeyTest({ state, replica }: BrokerContext, ids: MessageIdIndex, request: KeyTopicsRequest): Test {
   const key = Buffer.from(request.key);
   const nowMs = replica.logTimeMs();

@@ -31,7 +31,10 @@ export interface FoundMessage {
   readonly batch: Uint8Array;
 }
 
-/** Finds one message, by its id or by its queue and offset. Index hits are verified in the stored batch. */
+/**
+ * Finds one message, by its id or by its queue and offset, for `ledgermq message get` and other `messageGet` requests.
+ * The index has only hashes of ids, so each hit is verified in the stored batch.
+ */
 export class MessageGet {
   readonly #context: BrokerContext;
   readonly #reader: Reader;
@@ -64,7 +67,7 @@ export class MessageGet {
     if (namesTopic) this.#context.access.check(session, 'messageGet', [onTopic(request.topic, 'Sub')]);
     const found = await (isById ? this.#byId(request, session) : this.#byOffset(request));
 
-    // An id tells its topic only now, and a permission can be withdrawn during a search.
+    // Checked after the search, too: the topic of an id is known only now, and a permission can be withdrawn meanwhile.
     const refusal = this.#refusal(session, found.response);
     if (refusal !== null) throw isById ? unreadable() : new LedgerError('NO_PERMISSION', refusal);
     return found;
@@ -129,6 +132,7 @@ export class MessageGet {
     return found;
   }
 
+  /** One search by id. The message may be in a queue, be a discarded half message, or still wait for its due time. */
   async #find(id: MessageId, request: RequestBody<'messageGet'>, session: Session): Promise<FoundMessage | null> {
     for (const position of await this.#ids.findId(id.high, id.low)) {
       const entry = await this.#entries.at(position);
@@ -143,13 +147,18 @@ export class MessageGet {
       if (waiting !== null) return waiting;
       const topic = this.#delays.queueOf(entry)?.topic;
       if (topic === undefined) continue;
-      // The refusal tells where the job is moving.
+      // The next check throws if the message is moving to another broker group or queue, and its error says where to.
+      // Only a user who may read the topic must learn that.
       if (this.#refusal(session, { topic: topic.name }) !== null) throw unreadable();
       checkNotInParcel(this.#context.state, topic, id);
     }
     return null;
   }
 
+  /**
+   * A request with a group asks for a job of one job queue: the message must be in its topic, and not for another
+   * group.
+   */
   #isWanted(entry: Uint8Array, message: number, { topic, group }: RequestBody<'messageGet'>): boolean {
     if (group === undefined) return true;
 
@@ -173,17 +182,24 @@ export class MessageGet {
   }
 }
 
-/** Names neither the topic nor the id: the latest refusals would list the id under any topic that the request names. */
+/**
+ * The refusal for an id. It does not name the topic, which the user must not learn. Nor does it name the id: the list
+ * of the latest refusals would show the id under any topic that the request names.
+ */
 function unreadable(): LedgerError {
   const remedy = 'the line "access refused" in the broker\'s log names the topic';
   return new LedgerError('NO_PERMISSION', `this user has no permission Sub on the topic of this message; ${remedy}`);
 }
 
-/** The due time of a delayed batch. The timer of one that waits for the clocks only says when it is checked again. */
+/**
+ * The due time of a delayed batch, as users see it. A batch for a time of day has that time itself. Its timer may be a
+ * forced one, which only says when the clocks are checked again.
+ */
 export function pendingUntilMsOf(entry: Uint8Array, timer: WaitingPlace): number {
   return timeOfDayOf(entry.subarray(ENTRY_HEADER_BYTES)) || timer.dueMs;
 }
 
+/** The answer for the message with this `index` in the entry's batch. */
 function describe(
   queue: QueueState,
   entry: Uint8Array,

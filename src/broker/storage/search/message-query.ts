@@ -21,7 +21,7 @@ import type { StoredEntries } from './stored-entries.ts';
 
 const NEWEST: QueryCursor = { position: Number.MAX_SAFE_INTEGER, messageIndex: 0 };
 
-/** Messages of one entry that are in the same place. */
+/** The messages of one entry that lie together in a queue, or that wait for their due time. */
 type Placed = Omit<QueriedBatch, 'position' | 'sizeBytes' | 'part'>;
 
 interface Page {
@@ -33,9 +33,9 @@ interface Page {
 }
 
 /**
- * Finds messages by topic, key and log time, newest first. The index has only hashes of keys, so each hit is compared
- * with the key in the stored message. A page is limited in messages, bytes and entries read. A page that ends at a
- * limit always has a cursor for the next one.
+ * Finds messages by topic, key and log time, newest first, for `ledgermq message query` and other `messageQuery`
+ * requests. The index has only hashes of keys, so each hit is compared with the key in the stored message. A page is
+ * limited in messages, bytes and entries read. A page that ends at a limit always has a cursor for the next one.
  */
 export class MessageQuery {
   readonly #context: BrokerContext;
@@ -118,8 +118,9 @@ export class MessageQuery {
   }
 
   /**
-   * Searches half messages that were rolled back after the last check. The index has their keys under the original
-   * topics, so this reads the queue itself, from the newest message on; there are few.
+   * Searches the half messages that the broker rolled back because their producer did not answer its last check. The
+   * index has their keys under the original topics, so this reads the queue itself, from the newest message on; there
+   * are few.
    * @param before an offset, which is the cursor in this topic
    */
   async #discarded(
@@ -166,6 +167,7 @@ export class MessageQuery {
   /**
    * Adds the messages with the key from the entry at `position`. Sets `next` if the page is full before the entry or
    * within it.
+   * @param below only messages with a lower index in the batch count: the previous page had the others
    */
   async #take(
     page: Page,

@@ -4,7 +4,10 @@ import type { BodyCodec } from '../../../protocol/operations/operation.ts';
 import type { OffsetChange } from '../../../protocol/schema.ts';
 import type { OffsetShift } from './state.ts';
 
-/** A request as the services take it. One that names a group and no topic is about that group's dead letters. */
+/**
+ * Removes the shift (`state.ts`) from a request, before a service gets it. A request that names a group and no topic is
+ * about that group's dead letters.
+ */
 export function withPlainOffsets<T>(codec: BodyCodec<T>, body: T, shift: OffsetShift): T {
   if (shift.current === 0 || codec.mapOffsets === undefined) return body;
 
@@ -13,7 +16,7 @@ export function withPlainOffsets<T>(codec: BodyCodec<T>, body: T, shift: OffsetS
   return codec.mapOffsets(body, plain, {});
 }
 
-/** An answer or a push as clients get it. */
+/** Adds the shift to an answer or a push, before the gateway sends it to a client. */
 export function withShiftedOffsets<T>(codec: BodyCodec<T>, body: T, shift: number): T {
   if (shift === 0 || codec.mapOffsets === undefined) return body;
 

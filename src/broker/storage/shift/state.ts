@@ -1,13 +1,16 @@
 /**
  * # The shift of offsets
  *
- * A log that continues from an earlier point gives new messages the offsets of lost ones. A reader that keeps its own
- * offset would skip them. So the state notes the end of each queue, the *fork*, and clients see all offsets plus a
- * *shift* from then on. An offset below the shift is recognisably old. Before the fork it means the same message, and a
- * reader that was beyond the fork continues there.
+ * After a recovery, a restore or a forced promotion, the log continues from an earlier point, and new messages get the
+ * offsets of lost ones. A reader that stores its own offset would skip them. So the state records the end of each
+ * queue, the *fork*, and clients see all offsets plus a *shift* from then on. An offset below the shift is recognisably
+ * old. Before the fork it means the same message, and a reader that was beyond the fork continues at the fork.
  *
- * All other state, the log and the indexes have plain offsets. docs/internals/decisions/0042-shifted-offsets.md
- * explains the numbers.
+ * For example, a reader is at offset 120, the restored queue ends at 100, and the shift is 10,000,000. Clients see the
+ * next new message at 10,000,100. The reader asks for 120, and continues with that message.
+ *
+ * All other state, the log and the indexes have *plain* offsets, without the shift; `bodies.ts` translates them.
+ * docs/internals/decisions/0042-shifted-offsets.md explains the numbers.
  */
 
 import { SHIFT_STEP } from '../../../protocol/offset-fields.ts';
@@ -24,6 +27,7 @@ const STEP_MS = 2_000;
 const FIRST_STEP_MS = Date.UTC(2026, 0);
 /** Reached in the year 2076. A clock that is wrong by centuries must not make offsets too large to be exact. */
 const MAX_CLOCK_STEPS = 800_000_000;
+/** Beyond this number of forks, the two oldest are merged. */
 export const MAX_FORKS = 4;
 
 /** The plain offset of a lost message. No queue reaches it. */
@@ -70,7 +74,10 @@ export class OffsetShift implements StateTable {
     return plain < 0 ? plain : plain + this.current;
   }
 
-  /** The plain offset for one that a client has sent, whichever shift it has. */
+  /**
+   * The plain offset for one that a client has sent, whichever shift it has. An old offset from beyond its fork becomes
+   * LOST_OFFSET if it names a message, and the fork if it is a boundary such as a reader's position.
+   */
   plain(offset: number, kind: OffsetKind, topic: string, queueId: number): number {
     if (offset >= this.current) return offset - this.current;
 
@@ -81,7 +88,8 @@ export class OffsetShift implements StateTable {
     if (plain < end) return plain;
     if (kind === 'message') return LOST_OFFSET;
 
-    // The offset may have the unknown shift of an abandoned log, and its reader may not have reached the fork there.
+    // The offset may have the shift of an abandoned log, which this state does not know, and its reader may not have
+    // reached the fork. All shifts are multiples of SHIFT_STEP, so remove the multiple that comes nearest to the fork.
     const nearest = plain - Math.round((plain - end) / SHIFT_STEP) * SHIFT_STEP;
     return Math.max(0, Math.min(nearest, end));
   }
@@ -91,14 +99,15 @@ export class OffsetShift implements StateTable {
     return plain < (this.#forks.at(-1)?.ends.get(topicId)?.[queueId] ?? 0);
   }
 
-  /** A gap in the terms up to this one shifts nothing. */
+  /** Makes enter() accept a jump in the terms up to this one without a shift. */
   keepUntil(term: number): void {
     this.#term = term;
   }
 
   /**
-   * Call it for the first entry of each leader. Unlike the entries that a promotion or a restore appends, that one has
-   * the present time.
+   * Shifts the offsets if a jump in the terms shows that the log may have lost its end. Call it for the first entry of
+   * each leader. That entry has the present time, which fork() needs; those that a promotion or a restore appends do
+   * not.
    * @returns whether the offsets were shifted
    */
   enter(entry: AppliedEntry): boolean {
@@ -109,7 +118,8 @@ export class OffsetShift implements StateTable {
   }
 
   /**
-   * The shift follows the clock, because it must also exceed that of an earlier recovery that this log does not know.
+   * Records the ends of all queues, and raises the shift. The shift follows the clock, because it must also exceed that
+   * of an earlier recovery that this log does not know.
    */
   fork(logTimeMs: number): void {
     const ends = new Map<number, readonly number[]>();

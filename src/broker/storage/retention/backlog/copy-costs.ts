@@ -22,12 +22,13 @@ import type { KeptOffsets } from './state/backlogs.ts';
 const UNITS_PER_READ = 1_024;
 const MAX_REMEMBERED_RANGES = 100_000;
 
+/** What the copies of some messages take. */
 interface Cost {
-  /** Written to the log. */
+  /** Bytes that are written to the log. */
   bytes: number;
-  /** Stored in the state. */
+  /** Retained units that are stored in the state. */
   units: number;
-  /** Those that are copied for the first time. */
+  /** The number of batches that are copied for the first time. */
   batches?: number;
   /** See Reach. */
   hasSharedBatches?: boolean;
@@ -44,7 +45,7 @@ interface Measured {
 }
 
 export interface SurveyTerms {
-  /** See reducedBytes(). */
+  /** The disks have room, so copies leave out unneeded messages even if that takes more space (`reducedBytes()`). */
   readonly erases: boolean;
   /** Copies that a trim may make beyond those that pay. */
   readonly unpaidBytes: number;
@@ -53,19 +54,20 @@ export interface SurveyTerms {
 export interface Survey {
   /** Ascending. They end where the copies could pay for no trim, or would not fit into the state. */
   readonly reaches: readonly Reach[];
-  /** For each topic, the share of that maximum which its backlog takes. */
+  /** For each topic, the share that its backlog takes of the bytes or the units that the copies may have at most. */
   readonly shares: ReadonlyMap<TopicState, number>;
   /**
    * Space that the copies may take beyond what they replace: first copies need references, and parts are copied early.
    */
   readonly growthBytes: number;
-  /** All figures leave out the messages that lie within these, as far as their copies do. */
+  /** The gaps that a trim would make first. All figures leave out the messages in them, as far as the copies would. */
   readonly gaps: PlannedGaps;
 }
 
 /**
- * Finds out, at the leader, what it costs to copy the kept backlogs out of the oldest segments. It reads indexes and
- * sizes, and no bodies.
+ * Finds out, at the leader, what it costs to copy the kept backlogs out of the oldest segments. Retention decides by
+ * this survey whether a trim pays (`../plan.ts`), and `watch.ts` finds by it the backlogs that pin the log. It reads
+ * indexes and sizes, and no bodies.
  */
 export class CopyCosts {
   readonly #context: BrokerContext;
@@ -86,6 +88,7 @@ export class CopyCosts {
     RetainedUnit,
     { readonly deleted: number; readonly maxSlices: number; readonly erases: boolean; readonly cost: Cost }
   >();
+  /** The log's start when `#ranges` was begun. */
   #startPosition = 0;
 
   constructor(context: BrokerContext, references: WaitingReferences) {
@@ -99,6 +102,10 @@ export class CopyCosts {
     return replica.diskBytes(state.startPosition(), position);
   }
 
+  /**
+   * Measures a reach for each place up to `upTo`. Each adds the cost of its span to that of the earlier ones: the
+   * copies of earlier trims that lie there, and the messages that have no copy yet.
+   */
   async survey(kept: KeptOffsets, upTo: number, { erases, unpaidBytes }: SurveyTerms): Promise<Survey> {
     const { scheduler, state } = this.#context;
     const maxBytes = Math.max(1, COPIED_SHARES.short * this.#bytesBefore(upTo) + unpaidBytes);
@@ -145,6 +152,8 @@ export class CopyCosts {
   }
 
   /**
+   * Measures the copies that earlier trims have made of the backlogs: a trim that deletes them must copy them again.
+   * @param count called for each queue with the number of its retained units that are still needed
    * @returns by the place at which their span begins, then by queue: the bytes of earlier copies that are still needed
    */
   async #copiesBySegment(
@@ -186,7 +195,10 @@ export class CopyCosts {
     return bySegment;
   }
 
-  /** Size of the copies of what a unit still needs. The share of its offsets outside gaps says nothing about that. */
+  /**
+   * The cost of copying a retained unit again, without the messages that are no longer needed. Messages differ in size,
+   * so it cannot be derived from the share of the unit's offsets that lie outside gaps.
+   */
   async #leftOf(
     queue: QueueState,
     retained: RetainedQueue,
@@ -242,7 +254,11 @@ export class CopyCosts {
     return { needs, bytes };
   }
 
-  /** Stops counting when the state has no room for the units. @param trimmedTo a trim makes no gaps from here on */
+  /**
+   * The cost of copying the offsets [from, to) for the first time. Stops counting when the state has no room for the
+   * units.
+   * @param trimmedTo a trim makes no gaps from here on
+   */
   async #ofRange(
     queue: QueueState,
     from: number,
@@ -281,7 +297,8 @@ export class CopyCosts {
     ) {
       const length = await queue.index.readUnits(offset, read.capacity, read);
       if (length === 0) return cost;
-      // The index has the size of all other batches.
+      // The units whose copies must be measured: references, and batches with gaps. The index has the size of all
+      // others.
       const unknown: QueueUnit[] = [];
       for (let i = 0; i < length && offset < to; i++) {
         const unit = unitIn(read, i);

@@ -10,6 +10,7 @@ const BYTES_PER_READ = 1024 * 1024;
 const MESSAGES_PER_READ = 1_024;
 /** A check of retention reads no more than this. The next one continues. */
 const BYTES_PER_CHECK = 1024 * BYTES_PER_READ;
+/** The reader expects the session of a client, and these reads have none. */
 const NO_SESSION = { closed: false, congested: false };
 
 /** A message that had not expired when it was read. */
@@ -34,6 +35,7 @@ export class BacklogExpiry {
    * their first message at every check.
    */
   readonly #living = new WeakMap<QueueState, Living>();
+  /** Bytes that the current check has read. */
   #readBytes = 0;
 
   constructor(context: BrokerContext, commands: PendingCommands, reader: Reader) {

@@ -3,8 +3,9 @@ import type { OldBacklog } from '../../../../protocol/operations/backlogs.ts';
 import type { BrokerContext } from '../../../context.ts';
 
 /**
- * A backlog that `watch.ts` has found, as errors and findings report it now. While retention frees space in steps,
- * workers are stopped only for a moment, so that is not reported.
+ * Adds to a backlog that `watch.ts` has found what it causes at this moment, for `ledgermq cluster check` and the error
+ * `DISK_FULL`: whether full disks stop its workers, and whether retention waits for a backlog. While retention frees
+ * space in steps, workers are stopped only for a moment, so that is not reported.
  */
 export function reported({ observations, state }: BrokerContext, backlog: OldBacklog): OldBacklog {
   const isStuck = backlog.pinsDisk && observations.disksStopWorkers && !observations.isStepping;

@@ -3,6 +3,9 @@
  * a few dozen trims would use up the state's units. So the backlog of a queue is divided into a limited number of
  * *parts*, and a trim that needs some of a part copies all of it. That also joins the short runs of earlier trims. With
  * few queues, a part is a single message or a tiny share of the backlog.
+ *
+ * For example, with parts of 1,024 offsets, a trim that deletes the messages before offset 1,500 copies the backlog up
+ * to offset 2,048. The next trims copy nothing of this queue until one passes that offset, or deletes those copies.
  */
 
 import type { QueueState } from '../../../admin/topics/state/topics.ts';
@@ -16,6 +19,7 @@ import type { KeptOffsets } from './state/backlogs.ts';
 /** With fewer parts, the early copies would take too much of the disks. */
 const MIN_PARTS = 16;
 
+/** The parts of all kept backlogs. The survey (`copy-costs.ts`) and the relocation both use it, so that they agree. */
 export class BacklogParts {
   readonly #state: BrokerStateMachine;
   readonly #kept: KeptOffsets;
@@ -52,8 +56,8 @@ export class BacklogParts {
   }
 
   /**
-   * In offsets. Parts begin at its multiples, and it is a power of two, so the parts of a growing backlog contain the
-   * earlier ones.
+   * The length of a part, in offsets. Parts begin at its multiples, and it is a power of two, so the parts of a growing
+   * backlog contain the earlier ones. It is 1 where runs are limited in time, as for dead letters that expire.
    */
   #lengthIn(queue: QueueState): number {
     if (Number.isFinite(runLimitsOf(queue.topic, this.#state).spanMs)) return 1;
@@ -64,8 +68,8 @@ export class BacklogParts {
 }
 
 /**
- * For each unit: a trim that deletes this position copies the unit again. Short runs go with the oldest one of their
- * part.
+ * For each unit, the log position whose deletion makes a trim copy the unit again. A run that is shorter than a part is
+ * copied together with the oldest such run of its part, so that they are joined.
  * @param length of a part, in offsets
  */
 export function positionsOf(units: readonly RetainedUnit[], length: number): number[] {
@@ -78,8 +82,8 @@ export function positionsOf(units: readonly RetainedUnit[], length: number): num
 }
 
 /**
- * Where the copying of a backlog continues. If a group has moved back before the copies of a trim that failed, it
- * begins again.
+ * The offset at which the copying of a backlog continues. A failed trim may have left copies. If a group has since
+ * moved back before them, the copying begins again at that group's offset.
  */
 export function firstUncopied({ retained, logMinOffset }: QueueState, keptFrom: number): number {
   return Math.max(keptFrom, logMinOffset, retained !== null && retained.begin <= keptFrom ? retained.end : 0);

@@ -12,7 +12,7 @@ import type { PendingCommands } from '../../../requests/proposals/pending-comman
 import type { Session } from '../../../requests/session.ts';
 import type { DropRecord } from './state/drops.ts';
 
-/** One trim can hit thousands of groups. The table has them all. */
+/** One trim can drop messages of thousands of groups. Only so many are logged; `ledgermq retention drops` has more. */
 const MAX_LOGGED_DROPS = 20;
 /** No topic has this id. */
 const NO_TOPIC = 0;
@@ -31,7 +31,10 @@ export function dropsSeenBy({ access, state }: BrokerContext, session: Session):
     .reverse();
 }
 
-/** Handles operators' requests about backlogs, and reports drops to the log and to consumers. */
+/**
+ * Handles operators' requests about backlogs: policies, the list of drops, `ledgermq group forget` and
+ * `ledgermq dlq purge`. It also reports drops to the broker's log and to consumers.
+ */
 export class BacklogService {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
@@ -110,6 +113,7 @@ export class BacklogService {
     });
   }
 
+  /** Removes a group's offsets in one topic, so that its backlog there is no longer kept. */
   forget({ group, topic }: RequestBody<'groupForget'>): Answer<'groupForget'> {
     checkGroupName(group);
     // Without its offset, the group would get all its retained retries again.

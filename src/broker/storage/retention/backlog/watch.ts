@@ -16,7 +16,10 @@ import type { Backlog, KeptOffsets } from './state/backlogs.ts';
 
 /** A topic pins the log if its backlog has at least this share of the size of the largest one. */
 const PINNING_SHARE = 0.25;
-/** A backlog is named by its first message if less than this share of the messages from there on is unfinished. */
+/**
+ * If less than this share of the messages from a backlog's first one on is unfinished, an old job is the cause rather
+ * than slow workers. The report then names that job.
+ */
 const OLD_JOB_SHARE = 0.1;
 /** Dead letters are meant to outlast the retention. From this age on, they seem forgotten. */
 const OLD_LETTER_MS = 7 * 24 * 3_600_000;
@@ -38,7 +41,8 @@ const nameOf = ({ group, topic, pinsDisk }: OldBacklog): string => `${group} ${t
 
 /**
  * Finds, at the leader, the kept backlogs that are older than the retention or pin a crowded disk, and old dead
- * letters. A forgotten group shows up here.
+ * letters. A forgotten consumer group shows up here. The result is `observations.oldBacklogs`, which the metrics,
+ * `ledgermq cluster check` and the error `DISK_FULL` report.
  */
 export class BacklogWatch implements Deadline, Lifecycle {
   readonly #context: BrokerContext;
@@ -53,7 +57,8 @@ export class BacklogWatch implements Deadline, Lifecycle {
     this.#context = context;
     this.#disks = disks;
     this.#costs = costs;
-    // The errors of refused sends name the result.
+    // The errors of refused sends name the backlog that fills the disks, so the search must not wait for the next
+    // check.
     disks.onChange = () => this.due();
   }
 
@@ -135,7 +140,7 @@ export class BacklogWatch implements Deadline, Lifecycle {
     return this.#context.state.retentions.of(topic) === undefined;
   }
 
-  /** The messages that it keeps in one queue, at most. */
+  /** The most messages that a tally's backlogs keep on the disks in one queue. */
   #keptBy({ longest, messages }: Tally): number {
     return this.#isThinned(longest.queue) ? Math.min(messages, lengthOf(longest)) : lengthOf(longest);
   }
@@ -157,7 +162,7 @@ export class BacklogWatch implements Deadline, Lifecycle {
     };
   }
 
-  /** @param ageMs 0: no backlog is old */
+  /** The borders of the backlogs that are older than `ageMs`. @param ageMs 0: no backlog is old */
   async #old(kept: Iterable<readonly [QueueState, number]>, logTimeMs: number, ageMs: number): Promise<Borders> {
     const borders = new Map<QueueState, number>();
     if (ageMs === 0) return borders;
@@ -176,8 +181,9 @@ export class BacklogWatch implements Deadline, Lifecycle {
   }
 
   /**
-   * Backlogs pin the log if they take too much of it to be copied, or are the largest part of what does. Those in its
-   * older half count.
+   * The borders of the backlogs that pin the log on crowded disks. Backlogs do that if they take too much of the log to
+   * be copied, or if retention names them as its reason to wait. Of the topics with the largest copies, the backlogs
+   * that begin in the older half of the log are reported.
    */
   async #pinning(kept: KeptOffsets): Promise<Borders> {
     const { observations, scheduler, state } = this.#context;

@@ -23,8 +23,12 @@ export interface QuotaLimits {
   readonly isStrict?: boolean;
 }
 
-/** Chooses the newest messages that fit into the quota of an extended retention. */
+/**
+ * Chooses the newest messages that fit into the quota of an extended retention. For each trim, `retention-planner.ts`
+ * adds all candidates, and then asks for the log time from which they fit.
+ */
 export class Quota {
+  /** By log time divided by BUCKET_MS. */
   readonly #buckets = new Map<number, Sums>();
   /** Size of all messages. */
   bytes = 0;
@@ -62,7 +66,8 @@ export class Quota {
       if (budget.shouldYield(1)) yield;
     }
 
-    // A run has the time of its newest batch, and its older ones are taken, too.
+    // All messages fit. The start of the oldest bucket would be too late: a run counts at the time of its newest batch,
+    // and its older batches must be taken, too.
     return { ...choice, sinceMs: 0 };
   }
 }

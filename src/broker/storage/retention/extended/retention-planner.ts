@@ -28,11 +28,17 @@ interface QueuePlan {
   readonly to: number;
 }
 
-/** The log times from which an extended retention keeps messages over a trim; Infinity: it keeps none. */
+/**
+ * The log times from which an extended retention keeps messages over a trim; Infinity: it keeps none. This is not the
+ * period of `../state/periods.ts`.
+ */
 interface Period {
-  /** By its time and its quota. Results beyond their quota are wanted too, so that their loss is counted. */
+  /**
+   * The oldest time that should stay, by the retention's time and quota. Results beyond their quota are wanted too, so
+   * that their loss is counted.
+   */
   readonly wantedMs: number;
-  /** Later than that if the state has too few units. */
+  /** The oldest time that does stay. It is later than `wantedMs` if the state has too few units. */
   readonly sinceMs: number;
   /** The queue's messages before this offset are given up all the same. */
   readonly abandonedTo?: number;
@@ -84,6 +90,7 @@ export interface RetentionRound {
   readonly needs: readonly QueueNeed[];
 }
 
+/** The candidates of one queue: its earlier copies, and the offsets [from, to) that the trim deletes from the log. */
 interface QueueRange extends Omit<QueuePlan, 'again'> {
   /** The copies of a trim that failed may have left out the log's messages up to here. */
   readonly skippedTo: number;
@@ -118,6 +125,10 @@ const inCopies =
 /**
  * Decides, at the leader, which messages of backlogs, extended retentions and unread topics have to be copied before
  * the log is trimmed, and in which order.
+ *
+ * `../trim-costs.ts` calls plan() only for the size of the copies. `../relocation/relocation.ts` calls it again, adds
+ * withBacklogs(), and copies the rounds(). For each retention, plan() *weighs* the messages that are young enough,
+ * chooses the newest that fit its quota, and lists those whose bytes the trim would delete.
  */
 export class RetentionPlanner {
   readonly #context: BrokerContext;
@@ -206,7 +217,8 @@ export class RetentionPlanner {
   }
 
   /**
-   * Adds the kept backlogs to a plan. Both take the newest messages of a queue, so the longer part contains the other.
+   * Adds the kept backlogs to a plan. In one queue, a backlog and an extended retention both keep the newest messages,
+   * so the longer range contains the other.
    */
   *withBacklogs(
     plan: RetentionPlan,
@@ -232,6 +244,9 @@ export class RetentionPlanner {
     return { ...plan, queues: [...queues.values()] };
   }
 
+  /**
+   * Plans one extended retention. It chooses twice: the choice without a limit of units shows what that limit loses.
+   */
   async #planOne(
     { name, retentionMs, maxBytes }: LongerRetention,
     ranges: readonly QueueRange[],
@@ -248,8 +263,9 @@ export class RetentionPlanner {
   }
 
   /**
-   * A topic's messages that stay in the log count towards its share. Otherwise every message of a busy topic would be
-   * copied, only to be displaced by the next ones, and the topic would take twice its space.
+   * Plans the unread topics, which divide one quota (`../unread/shares.ts`). A topic's messages that stay in the log
+   * count towards its share. Otherwise every message of a busy topic would be copied, only to be displaced by the next
+   * ones, and the topic would take twice its space.
    */
   async *#planUnread(
     topics: readonly TopicState[],
@@ -278,7 +294,7 @@ export class RetentionPlanner {
     }
   }
 
-  /** Estimates the size of the messages that follow the ranges from the first of them: there may be many millions. */
+  /** The size of the messages after the ranges. There may be many millions, so it is estimated from the first ones. */
   async #laterBytes(ranges: readonly QueueRange[]): Promise<number> {
     let bytes = 0;
     for (const { queue, from, to } of ranges) {
@@ -365,7 +381,8 @@ export class RetentionPlanner {
       const again = await withoutExpired(queue, due, oldestMs);
       const firstInLog = Number.isFinite(sinceMs) ? await queue.index.offsetAtTime(sinceMs) : to;
       const first = Math.max(queue.logMinOffset, firstInLog);
-      // Copies grow only at their end, so they begin again.
+      // Messages before the queue's first copy must stay. Retained units can only be added at the end, so all is copied
+      // anew.
       if (queue.gaps.skip(first) < skippedTo) {
         queues.push({ queue, again: [], from: first, to });
         bytes += stayingBytes;
@@ -442,7 +459,9 @@ async function withoutExpired(queue: QueueState, units: RetainedUnit[], oldestMs
   return left;
 }
 
-/** The plan without its copies. */
+/**
+ * The plan without its copies, for full disks that have no room for them. The trim counts their messages as dropped.
+ */
 export function abandoned(plan: RetentionPlan): RetentionPlan {
   const periods = new Map(plan.periods);
   for (const { queue, again, from, to } of plan.queues)

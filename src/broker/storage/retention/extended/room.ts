@@ -23,8 +23,10 @@ interface Sample {
 }
 
 /**
- * Refuses sends to topics with an extended retention before the state's units run out, since a trim would then delete
- * messages before their time. Unread topics and results do not count: their units go first (`state/retained-trim.ts`).
+ * Refuses sends to topics with an extended retention before the state's table of retained units is full, since a trim
+ * would then delete messages before their time. The leader estimates regularly how many units these topics will need,
+ * and the send path asks refusal(). Unread topics and results do not count: a full table drops their units first
+ * (`state/retained-trim.ts`).
  */
 export class RetainedRoom implements Deadline, Lifecycle {
   readonly #context: BrokerContext;
@@ -117,6 +119,7 @@ export class RetainedRoom implements Deadline, Lifecycle {
     return units > limit;
   }
 
+  /** The extended retention that an operator has set for a topic, except that of results. */
   #setFor(topic: TopicState): LongerRetention | undefined {
     return isResultsTopic(topic.name) ? undefined : this.#context.state.retentions.of(topic);
   }

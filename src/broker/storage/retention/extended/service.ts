@@ -10,7 +10,10 @@ import { retentionFault } from './state/retentions.ts';
 
 const TOO_MANY_RETENTIONS = `the cluster has ${StateLimits.maxExtendedRetentions} longer retentions, the maximum: remove some (\`ledgermq retention remove NAME\`), or raise retentionHours for all topics`;
 
-/** Handles operators' requests about extended retentions. Changes are commands in the log. */
+/**
+ * Handles `ledgermq retention set`, `remove` and `list`, by which operators let a topic's messages or a group's dead
+ * letters outlast the rest of the log. Changes are commands in the log (`state/retentions.ts`).
+ */
 export class ExtendedRetentionService {
   readonly #context: BrokerContext;
 

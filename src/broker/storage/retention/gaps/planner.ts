@@ -11,12 +11,15 @@ import type { Gaps } from './state/gaps.ts';
 export type PlannedGaps = ReadonlyMap<QueueState, { readonly from: number; readonly to: number; readonly gaps: Gaps }>;
 export const NO_PLANNED_GAPS: PlannedGaps = new Map();
 
+/** The gaps that a queue has once the planned ones are made. */
 export const gapsOf = (queue: QueueState, planned: PlannedGaps): Gaps => planned.get(queue)?.gaps ?? queue.gaps;
 
 /**
- * Finds out, at the leader, which finished jobs a trim need not copy for a backlog. An extended retention may keep some
- * of them. That depends on the trim, so they count among its other costs (`../trim-costs.ts`), and the relocation
- * spares them.
+ * Finds out, at the leader, which finished jobs a trim need not copy for a backlog, because they can become gaps
+ * (`state/gap-table.ts`). The survey of backlogs calls it (`../backlog/copy-costs.ts`).
+ *
+ * An extended retention may keep some of these jobs. That depends on the trim, so they count among its other costs
+ * (`../trim-costs.ts`), and the relocation makes no gaps of them.
  */
 export class GapPlanner {
   readonly #context: BrokerContext;
@@ -39,6 +42,7 @@ export class GapPlanner {
       const keptFrom = kept.get(queue) as number;
       const to = Math.max(queue.logMinOffset, ends.get(queue.topic.id)?.[queue.queueId] ?? 0);
       if (keptFrom >= to) continue;
+      // Without popped messages, no job is finished out of order. Only removed ones can then become gaps.
       if (backlogs.every(({ popped }) => popped === null)) {
         const removing = state.gaps.removedIn(queue, backlogs, to, scheduler);
         if ((await scheduler.run(removing, { priority: 'background' })).length === 0) continue;

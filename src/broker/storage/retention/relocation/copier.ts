@@ -47,7 +47,11 @@ interface Source {
 
 const ended = (): LedgerError => new LedgerError('NOT_LEADER', 'the relocation has ended');
 
-/** Writes the entries of one relocation. After end(), it writes nothing more, and all its promises reject. */
+/**
+ * Writes the entries of one relocation (`relocation.ts`): the copies of batches, and the commands that put them to use.
+ * Copies are written in *windows*, one after the other. After end(), it writes nothing more, and all its promises
+ * reject.
+ */
 export class Copier {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
@@ -76,7 +80,11 @@ export class Copier {
     this.#inFlight.delete(index);
   }
 
-  /** @param batches one may be listed several times @returns the copy of each at the log's head, by its name */
+  /**
+   * Copies whole batches to the log's head.
+   * @param batches one may be listed several times
+   * @returns the copy of each, by its name: the position at which it was stored first
+   */
   async copy(batches: readonly StoredBatch[]): Promise<Map<number, Copy>> {
     const copies = new Map<number, Copy>();
     for (const window of windowsOf(batches)) {
@@ -119,6 +127,7 @@ export class Copier {
     return copied;
   }
 
+  /** @returns the slices for each need; null if the whole batch is to be copied */
   #reduce(entry: Uint8Array, needs: readonly Need[], erases: boolean): Source['reduced'] {
     const batch = entry.subarray(ENTRY_HEADER_BYTES);
     if (reducedBytes(needs, batch, erases) === null) return null;
@@ -185,7 +194,7 @@ export class Copier {
   }
 }
 
-/** Each batch once, in the order of their names. */
+/** Divides batches into windows. Each batch comes once, in the order of their names. */
 function* windowsOf(batches: readonly StoredBatch[]): Generator<StoredBatch[]> {
   let window: StoredBatch[] = [];
   let bytes = 0;

@@ -1,8 +1,9 @@
 import { SortedRows } from '../../../../base/sorted-rows.ts';
 
 /**
- * The batches that the leader still has to copy before a trim. They can be too many for a Map, which grows and shrinks
- * in one long step.
+ * The batches that references point at, and that the leader still has to copy before a trim. Each is known by its
+ * *name*: the position at which it was stored first. They can be too many for a Map, whose resizing would block the
+ * event loop.
  */
 export class NeededBatches {
   /** Rows [name, size of the entry]. */

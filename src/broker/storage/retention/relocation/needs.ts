@@ -22,6 +22,7 @@ export interface MessageRange {
   readonly to: number;
 }
 
+/** A reference whose messages must survive a trim, and the messages of its batch that the copy must have. */
 export interface Need {
   readonly reference: DeliveryReference;
   /** Ascending. Missing: the whole batch is needed. Empty: nothing is, so do not copy it. */
@@ -41,7 +42,10 @@ export function maxSlicesIn({ topic }: QueueState, state: BrokerStateMachine): n
   return runLimitsOf(topic, state) === NO_RUNS ? 1 : BATCHES_PER_RUN;
 }
 
-/** The messages that a reference places in a queue from an offset on, without those in gaps. */
+/**
+ * The need of a reference that places messages in a queue from an offset on. Those in gaps are left out: of a batch at
+ * the offsets 10 to 19 with a gap from 12 to 16, the slices are the indexes 0–1 and 7–9.
+ */
 export function needInQueue(reference: DeliveryReference, offset: number, gaps: Gaps, maxSlices: number): Need {
   const { messageIndex, count } = reference;
   if (messageIndex !== WHOLE_BATCH) return { reference, slices: [{ from: messageIndex, to: messageIndex + count }] };
@@ -94,6 +98,8 @@ export const byBatch = <T extends Need>(needs: readonly T[]): Map<number, T[]> =
 const isWhole = ({ slices }: Need): boolean => slices === undefined;
 
 /**
+ * Decides whether a batch is copied whole or as slices. The measuring and the copying both ask here, so that they
+ * agree.
  * @param needs all of one batch
  * @param batch its bytes, at least up to the index unit behind the last message that is needed
  * @param erases the disks have room, so messages that are not needed are left out even if that takes more space
@@ -122,8 +128,9 @@ function canErase(needs: readonly Need[], batch: Uint8Array): boolean {
 }
 
 /**
- * Slices that end cancellations may take more space than their batch. A compressed batch grows by much, so it stays
- * whole until half of it is cancelled. Its cancellations are then fewer than the messages that wait.
+ * The size below which slices replace their batch: usually that of the batch. Slices that end cancellations may be
+ * larger. But a compressed batch grows by much, so it stays whole until half of it is cancelled. Until then, its
+ * cancellations are fewer than the messages that wait.
  */
 function limitOfSlices(
   { reference: { sizeBytes, count }, slices = [], endsCancellations }: Need,

@@ -14,10 +14,13 @@ import { copyBytesOf, isNeeded, type Need, needOfTimer } from './needs.ts';
 const UNITS_PER_READ = 2_048;
 /** Maximum number of units that one round moves, since all of them are in memory. */
 const UNITS_PER_ROUND = 16_384;
-/** Messages that are due within this time are left to their delivery. */
+/** Messages that are due within this time are not relocated. The trim waits for their delivery. */
 const DUE_SOON_MS = 2_000;
 
-/** A waiting unit, and the reference that delivers it. `reference.position`: where the batch was stored first. */
+/**
+ * The timer of a delayed batch or a retry, and the reference that delivers it. `position` is that of the timer, and
+ * `reference.position` is where the batch was stored first.
+ */
 export interface RelocatedUnit extends Need {
   readonly position: number;
   readonly dueMs: number;
@@ -25,7 +28,7 @@ export interface RelocatedUnit extends Need {
   readonly takesBatch: boolean;
 }
 
-/** A level's first units. */
+/** The first waiting units of a delay level. */
 export interface RelocatedLevel {
   readonly level: number;
   /** Offset in the level's queue. */
@@ -50,8 +53,13 @@ interface Found {
 }
 
 /**
- * Finds, at the leader, what still refers to the log before a position: the units of delayed messages, and references
- * in queues. The event loop can run other work between reads.
+ * Finds, at the leader, what still refers to the log before a trim: half messages, the timers of delayed messages, and
+ * references in queues. `../trim-costs.ts` asks for the size of their copies, and `relocation.ts` for the items to
+ * copy. The event loop can run other work between reads.
+ *
+ * A timer before the trim is *moved*: a new one at the log's head replaces it. A reference in a queue cannot be
+ * changed, so its batch is copied *under its name*, the position at which it was stored first
+ * (`state/relocated-batches.ts`).
  */
 export class RelocationScan {
   readonly #context: BrokerContext;
@@ -129,7 +137,7 @@ export class RelocationScan {
     };
   }
 
-  /** @param visit called for each half message in that part of the log */
+  /** @param visit called for each half message before the trim */
   async halfMessages(visit: (half: HalfMessage) => void): Promise<void> {
     const { scheduler } = this.#context;
     for (const half of this.#context.state.transactions.halfMessages.all()) {
@@ -141,7 +149,7 @@ export class RelocationScan {
   }
 
   /**
-   * The first units of a level in that part of the log; null if there are none. Ends at the first message that is due
+   * The first units of a delay level before the trim; null if there are none. Ends at the first message that is due
    * soon, and then sets `soon`.
    */
   async level(level: number): Promise<{ readonly relocated: RelocatedLevel | null; readonly soon: boolean }> {
@@ -164,9 +172,9 @@ export class RelocationScan {
   }
 
   /**
-   * Hands over the timers in that part of the log, in rounds. A round of far buckets has each bucket's pending timers
-   * in order and without a gap, so one position can mark them as moved. Near buckets may have timers that are due soon,
-   * which are left out.
+   * Hands the wheel's timers before the trim to `move`, in rounds. A round of far buckets has each bucket's pending
+   * timers in order and omits none, so apply can record them as moved by one position. Near buckets may have timers
+   * that are due soon, which are left out. So their moved timers need a row each.
    * @returns false if timers were left out
    */
   async timers(move: (timers: readonly RelocatedUnit[], isNear: boolean) => Promise<void>): Promise<boolean> {
@@ -198,8 +206,8 @@ export class RelocationScan {
   }
 
   /**
-   * Batches in that part of the log that keep their names, because references point at them that are retained or that
-   * wait.
+   * Finds the batches before the trim that must be copied under their names, because references in queues or waiting
+   * timers point at them.
    * @param visit called with the name and the size of each
    */
   async names(visit: Visit): Promise<void> {
@@ -209,6 +217,7 @@ export class RelocationScan {
     await this.#deliveredNames(({ position, sizeBytes }) => visit(position, sizeBytes));
   }
 
+  /** Visits the references that stay in queues after the trim, and whose batches lie before it. */
   async #deliveredNames(visit: (reference: DeliveryReference) => void): Promise<void> {
     const { scheduler, state } = this.#context;
     const newest = state.pinned.newestReferring(this.#before);
@@ -269,14 +278,14 @@ export class RelocationScan {
     await flush();
   }
 
-  /** Apply drops such a unit when it is moved. */
+  /** A timer of a deleted topic needs no copy of its batch: apply drops it when it is moved. */
   #isOfDeletedTopic({ topicId }: DeliveryReference): boolean {
     return this.#context.state.topics.withId(topicId) === undefined;
   }
 
   /**
-   * A batch that was never delivered has no other reference, so it can change its name. Retries share their batch with
-   * other messages.
+   * Whether a timer's batch is copied with it, and gets a new name. That is possible for a batch that was never
+   * delivered, since it has no other reference. A retry shares its batch with other messages.
    */
   #takesBatch(position: number, reference: DeliveryReference): boolean {
     const isOnlyReference = reference.attempts === 0 && reference.messageIndex === WHOLE_BATCH;
@@ -301,7 +310,10 @@ export class RelocationScan {
     return !isSettledByMove && this.#liesBefore(reference.position);
   }
 
-  /** A batch that an earlier trim removed cannot be copied, and must not prevent further trims for ever. */
+  /**
+   * Whether this trim would delete a batch. One that an earlier trim removed does not count: it cannot be copied, and
+   * must not prevent further trims for ever.
+   */
   #liesBefore(name: number): boolean {
     const { state } = this.#context;
     const place = state.relocated.placeOf(name);

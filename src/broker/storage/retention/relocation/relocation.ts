@@ -27,12 +27,13 @@ import { type RelocatedUnit, RelocationScan } from './relocation-scan.ts';
 /** Maximum number of items in one entry. */
 const ITEMS_PER_COMMAND = 1_024;
 
+/** What a pass of retention has decided (`../service.ts`). */
 export interface RelocationOrder {
   readonly trim: Trim;
   readonly copies: Copies;
   readonly kept: KeptOffsets;
   readonly gaps: PlannedGaps;
-  /** See reducedBytes(). */
+  /** The disks have room, so copies leave out unneeded messages even if that takes more space (`reducedBytes()`). */
   readonly erases: boolean;
   /** The quota of unread topics; 0: they are given up. */
   readonly unreadBytes: number;
@@ -46,8 +47,12 @@ interface Moved {
 }
 
 /**
- * Copies what is still needed before a trim to the log's head, and commits the references to the copies. It decides
- * nothing. One that ends halfway leaves copies without references, which are removed with their segments.
+ * Prepares one trim: copies what is still needed before it to the log's head, and commits the references to the copies.
+ * It copies the messages in queues (backlogs, extended retentions, unread topics), then open transactions, then delayed
+ * messages, and last the batches that references point at.
+ *
+ * `../plan.ts` has decided on the trim, and `../service.ts` proposes it afterwards. A relocation that ends halfway
+ * leaves copies without references, which are removed with their segments.
  */
 export class Relocation {
   readonly #context: BrokerContext;
@@ -60,11 +65,11 @@ export class Relocation {
    * Batches that references point at: those that the scan finds, and those of references that are applied meanwhile.
    */
   readonly #names = new NeededBatches();
-  /** Of the extended retentions, when the plan was last found valid. */
+  /** `ExtendedRetentions.changes` when the plan was last found valid. */
   readonly #retentionChanges: number;
   /**
-   * As RetentionPlanner.wantedOffsets(). Every entry that can delete such messages counts them, because the trim may
-   * never follow.
+   * The queues whose extended retention this trim may end early, each with the first offset that was to stay. Every
+   * entry that can delete such messages counts them as dropped, because the trim may never follow.
    */
   #wanted: ReadonlyMap<QueueState, number> = new Map();
   #hasBegun = false;
@@ -106,9 +111,9 @@ export class Relocation {
   }
 
   /**
-   * A further call copies what has been referred to since.
+   * Makes all copies. If apply has refused the trim, a further call copies what has been referred to since.
    * @returns the index up to which no entry needs the removed part any more; 'dueMessages': the trim has to wait for
-   * their delivery
+   * the delivery of delayed messages
    * @throws LedgerError
    */
   async copy(): Promise<{ readonly asOf: number } | 'dueMessages'> {
@@ -135,7 +140,7 @@ export class Relocation {
     await this.#retain(await this.#withBacklogs(extended));
   };
 
-  /** A step that returns false makes the trim wait. */
+  /** The function that copies each kind of message. One that returns false makes the trim wait. */
   readonly #steps: Record<KeptKind, () => Promise<unknown>> = {
     backlogs: this.#copyQueues,
     deadLetters: this.#copyQueues,
@@ -203,14 +208,14 @@ export class Relocation {
   }
 
   /**
-   * Small rounds share their writes. With a padded write for each of many queues, copies would take far more space than
-   * they free.
+   * Copies the rounds of a plan. Small rounds share their writes. With a padded write for each of many queues, copies
+   * would take far more space than they free.
    */
   async #retain(plan: RetentionPlan): Promise<void> {
     const rounds: RetentionRound[] = [];
     for await (const round of this.#planner.rounds(plan)) {
       const batches = rounds.reduce((sum, { needs }) => sum + needs.length, 0);
-      // A queue's round must not follow one that was refused.
+      // Two rounds of one queue are never proposed together: if apply refused the first, the second would leave a hole.
       if (batches >= WINDOW_ENTRIES || round.queue === rounds.at(-1)?.queue)
         await this.#retainTogether(rounds.splice(0));
       rounds.push({ ...round, needs: await this.#reasons.addTo(round.queue, round.needs) });
@@ -248,7 +253,10 @@ export class Relocation {
     return this.#copier.commit({ type: 'retain', ...fields, cause, isForced }, references);
   }
 
-  /** Call it in the turn that proposes a deletion. @throws LedgerError */
+  /**
+   * An operator may have extended a retention since the plan. Call this in the turn that proposes a deletion.
+   * @throws LedgerError
+   */
   #checkRetentions(): void {
     if (this.#context.state.retentions.changes !== this.#retentionChanges)
       throw new LedgerError('FENCED', 'a retention has changed since the plan');
@@ -301,6 +309,7 @@ export class Relocation {
     }
   }
 
+  /** Copies the batches that go with these timers. @returns the fields of the command that replaces the timers */
   async #copyUnits(waiting: readonly RelocatedUnit[]): Promise<Moved> {
     const needs = waiting.filter((unit) => unit.takesBatch && isNeeded(unit));
     const copies = await this.#copier.copyNeeded(needs, this.#order.erases);
@@ -317,6 +326,7 @@ export class Relocation {
     return moved;
   }
 
+  /** Copies some of the batches that references point at, and records where the copies are. */
   async #moveNames(): Promise<void> {
     const copies = await this.#copier.copy(
       [...this.#names.take(ITEMS_PER_COMMAND)].map(([position, sizeBytes]) => ({ position, sizeBytes })),

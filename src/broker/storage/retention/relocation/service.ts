@@ -5,7 +5,10 @@ import type { WaitingReferences } from '../../../sending/delay/waiting-reference
 import { Copier } from './copier.ts';
 import { Relocation, type RelocationOrder } from './relocation.ts';
 
-/** Runs one relocation at a time at the leader, and ends it with the leadership. */
+/**
+ * Runs one relocation at a time at the leader, and ends it with the leadership. Retention begins one for each trim that
+ * needs copies (`../service.ts`).
+ */
 export class RelocationService implements Lifecycle {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
@@ -13,6 +16,7 @@ export class RelocationService implements Lifecycle {
   /** The newest one, which may have ended. */
   #relocation: Relocation | null = null;
   #copier: Copier | null = null;
+  /** Bytes that the relocations before the newest one have copied. */
   #earlierBytes = 0;
 
   constructor(context: BrokerContext, commands: PendingCommands, references: WaitingReferences) {
@@ -21,7 +25,7 @@ export class RelocationService implements Lifecycle {
     this.#references = references;
   }
 
-  /** Since this process started. */
+  /** Bytes that were copied since this process started. */
   get relocatedBytes(): number {
     return this.#earlierBytes + (this.#copier?.copiedBytes ?? 0);
   }

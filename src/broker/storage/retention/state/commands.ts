@@ -10,22 +10,25 @@ export interface TrimReason {
 }
 const reasonFields = { cause: field<DropCause>(), isForced: flag };
 /**
- * For commands without a reason. A leader proposes them only below feature level 9, so no backlog is kept when they are
- * applied.
+ * The reason of the old trim commands that name none. A leader proposes them only below feature level 9, so no backlog
+ * is kept when they are applied.
  */
 export const UNCHECKED: TrimReason = { cause: 'age', isForced: true };
 /** For segments that a follower has deleted because its disk was full. */
 export const LOST: TrimReason = { cause: 'disk', isForced: true };
 
+/**
+ * `log-trims.ts` applies these. Only earlier releases propose `cut` and `cutCarried`, which their logs still contain.
+ */
 export const TRIM_COMMANDS = {
   /** Removes the log before `position`, the base of a segment. */
   cut: command(11, LevelOf.base, {
     position: number,
   }),
   /**
-   * The same, after the leader has copied everything to the log's head that is still needed: everything before
-   * `position` that entries up to index `asOf` refer to. Queues do not retain messages before `expired` any more,
-   * though their bytes may stay. `expired` is the base of that segment or of a later one.
+   * Removes the log before `position`, after the leader has copied to the log's head everything there that entries up
+   * to index `asOf` refer to. Queues lose their messages before `expired`, though the bytes may stay. `expired` is
+   * `position`, or the base of a later segment.
    */
   cutCarried: command(70, LevelOf.relocation, {
     position: number,
@@ -76,12 +79,12 @@ export const RETAIN_COMMANDS = {
    */
   keep: command(77, LevelOf.extendedRetention, retainFields),
   /**
-   * The same for any topic, with the reason of the trim. If it leaves out messages, it deletes the earlier copies as
-   * that trim would.
+   * Like `keep`, but also for topics without an extended retention, and with the reason of the trim. If the new copies
+   * do not continue the queue's earlier ones, it deletes the earlier ones as that trim would.
    */
   retain: command(132, LevelOf.keptBacklogs, { ...retainFields, ...reasonFields }),
   /**
-   * The same where gaps lie between the batches, or an extended retention ends early. `offsets`: where each batch
+   * Like `retain`, where gaps lie between the batches, or an extended retention ends early. `offsets`: where each batch
    * begins.
    */
   retainSome: command(144, LevelOf.gaps, {
@@ -133,7 +136,7 @@ export const EXPIRY_COMMANDS = {
 export const DROP_COMMANDS = {
   /** Consumers of the group were notified of this many dropped messages in all. */
   dropsReported: command(134, LevelOf.keptBacklogs, { group: text, topic: text, messages: number }),
-  /** Removes the records of a group. */
+  /** Removes the records of a group's drops, once an operator has seen them. */
   dropsClear: command(135, LevelOf.keptBacklogs, { group: text }),
 };
 

@@ -15,7 +15,7 @@ type Tail = readonly [end: number, sizeBytes: number];
 export class EarlyEnds implements StateTable {
   readonly name = 'earlyEnds';
   readonly level = LevelOf.earlyEnds;
-  /** Ascending. */
+  /** Ascending. A tail is removed when its segment is trimmed. */
   #tails: Tail[] = [];
   /** Position behind the last entry; 0 before the first one of this table's level. */
   #entryEnd = 0;
@@ -39,6 +39,7 @@ export class EarlyEnds implements StateTable {
   /** @param base of the entry's segment */
   applied({ position, body, logTimeMs }: AppliedEntry, base: number, mayHoldData: boolean): void {
     const entryBytes = ENTRY_HEADER_BYTES + body.length;
+    // The first entry of a new segment. If it would have fitted into the previous one, that was ended early.
     if (this.#entryEnd > 0 && this.#entryEnd <= base) {
       const restBytes = base - alignUp(this.#entryEnd, BLOCK_BYTES);
       const wouldHaveFitted = paddedBytes(GROUP_HEADER_BYTES + entryBytes) <= restBytes;

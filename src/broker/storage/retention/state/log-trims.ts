@@ -44,6 +44,9 @@ interface Effect {
 }
 
 const DONE: CommandResult = { error: 0, results: [] };
+/**
+ * The place before which queues lose their messages. It can lie after the log's new start (`Extent` in `../plan.ts`).
+ */
 const expiredOf = (command: TrimCommand): number => ('expired' in command ? command.expired : command.position);
 
 function reasonOf(command: TrimCommand): TrimReason {
@@ -78,6 +81,10 @@ export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
     this.#prepared = null;
   }
 
+  /**
+   * Does the long work of a trim over several turns before its entry is applied, so that handle() is short. It changes
+   * no replicated state.
+   */
   prepare(command: TrimCommand, index: number, budget: Budget, logTimeMs: number): Task | null {
     // A trim that will be refused, or was made already, needs no scan.
     if (!this.#isAllowed(command) || !this.#tables.segments.isStart(command.position)) return null;
@@ -122,7 +129,10 @@ export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
     return this.#tables.relocated.mayTrim(command.position, command.asOf);
   }
 
-  /** Whether a place of the trim was merged after the leader's plan. Its copies are right for no other place. */
+  /**
+   * Whether a place of the trim was merged away (`merging.ts`) after the leader's plan. The trim cannot use another
+   * place, because its copies were made for this one.
+   */
   #hasLostPlace(command: TrimCommand): boolean {
     const { segments } = this.#tables;
     const isMerged = (position: number): boolean => segments.bases.includes(position) && !segments.isStart(position);

@@ -1,25 +1,28 @@
 /**
- * Which place to give up when the log has too many at which it can be trimmed. The log between two places is a *span*,
- * and a trim deletes whole spans. So the spans should stay equally small.
+ * `segments.ts` limits the number of places at which the log can be trimmed, and this file chooses the place to give
+ * up. The log between two places is a *span*, and a trim deletes whole spans. So the spans should stay equally small.
  */
 
 export interface Span {
-  /** Of its entries, without padding: about the space that a trim frees. */
+  /** Size of its entries, without padding: about the space that a trim frees. */
   readonly entryBytes: number;
   /** With padding, as `retentionBytes` counts. */
   readonly logBytes: number;
   readonly durationMs: number;
 }
 
-/** Of 64 spans, some pair has at most this sum of both shares. */
+/**
+ * Among 64 spans, there are always two neighbours whose shares of `entryBytes` and of `logBytes` add up to about this
+ * or less.
+ */
 const SMALL_SHARE = 1 / 16;
 
 /**
- * Finds the two neighbours with the smallest share of the log. Both sizes count. By entries alone, quiet days would
- * become one span; by length alone, a peak would be divided as coarsely as padding. Of 64 spans, the pair has at most a
- * sixteenth of each sum.
+ * Finds the two neighbouring spans with the smallest share of the log. Both sizes count. By `entryBytes` alone, quiet
+ * days would become one span; by `logBytes` alone, a peak would be divided as coarsely as padding.
  * @param spans at least two
- * @param maxMs a longer pair is taken only if no shorter one is small: its first messages would wait for its last
+ * @param maxMs a pair that lasts longer is taken only if no shorter one is small: its oldest messages could not be
+ * deleted before its newest are old enough
  * @returns the index of the first of them
  */
 export function smallestPair(spans: readonly Span[], maxMs: number): number {
@@ -35,8 +38,8 @@ export function smallestPair(spans: readonly Span[], maxMs: number): number {
 }
 
 /**
- * Both lists and the result are pairs [queue key, next offset], ascending by key. For a queue in both, the later offset
- * counts.
+ * Joins the offsets of two merged places. Both lists and the result are pairs [queue key, next offset], ascending by
+ * key. For a queue in both lists, the later offset counts.
  */
 export function mergedOffsets(earlier: readonly number[], later: readonly number[]): number[] {
   const merged: number[] = [];

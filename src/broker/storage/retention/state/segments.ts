@@ -76,6 +76,7 @@ export class Segments {
       this.#bases = bases;
     },
   };
+  /** Saves `deletedUntilMs`. It is a table of its own, because a later feature level added it. */
   readonly deletedUntil: StateTable = {
     name: 'deletedUntil',
     level: LevelOf.indexedDedupKeys,
@@ -98,7 +99,10 @@ export class Segments {
   #prepared: { readonly last: SegmentStart | undefined; readonly offsets: Offsets }[] = [];
   /** The log's start. */
   startPosition = 0;
-  /** Log time of the last entry that the key index may lack: it is deleted, or from before feature level 12. */
+  /**
+   * Log time of the last entry that the key index may lack: it is deleted, or from before feature level 12. Lookups and
+   * lists of finished jobs use it to tell how far back they can see.
+   */
   deletedUntilMs = 0;
 
   constructor(tables: Tables) {
@@ -137,8 +141,8 @@ export class Segments {
   }
 
   /**
-   * Call it before the feature level changes. A group without topics, such as a new one, has no jobs that the key index
-   * could lack.
+   * Call it before the feature level changes. The key index has deduplication keys only from level 12 on, so earlier
+   * jobs count as deleted. A broker group without topics, such as a new one, has no such jobs.
    */
   beforeRaise(level: number, logTimeMs: number): void {
     const beginsIndex = this.#tables.featureLevel < LevelOf.indexedDedupKeys && level >= LevelOf.indexedDedupKeys;
@@ -157,7 +161,10 @@ export class Segments {
     this.earlyEnds.applied(entry, this.#bases.at(-1) ?? this.startPosition, mayHoldData);
   }
 
-  /** Notes the start of a segment. Safe to repeat. @returns whether an earlier place has vanished for it */
+  /**
+   * Records the start of a segment as a place. Safe to repeat.
+   * @returns whether an earlier place was merged away to make room
+   */
   note(position: number, logTimeMs: number): boolean {
     const last = this.#starts.at(-1);
     if (position <= this.startPosition || position === last?.position) return false;
@@ -226,8 +233,10 @@ export class Segments {
   }
 
   /**
-   * @param expired must be one for which isStart() is true: `position` or a later one. Queues begin there, except those
-   *   of topics for which `waits` returns true: these begin at `position`
+   * Moves the log's start to `position`, and the start of each queue to `expired`. Queues in which delayed messages
+   * wait begin at `position`, since only their timers before it were relocated.
+   * @param expired must be one for which isStart() is true: `position` or a later one
+   * @param waits whether delayed messages wait in a topic
    */
   trimRelocated(position: number, expired: number, waits: (topic: TopicState) => boolean): void {
     const ofWaiting = this.#offsetsAt(Math.min(position, expired));
@@ -244,7 +253,7 @@ export class Segments {
   /** The topics that grew before `position`, each with the offsets of its queues there. */
   *#topicsAt(position: number): Iterable<[TopicState, QueueOffsets]> {
     for (const [topicId, offsets] of this.#offsetsAt(position)) {
-      // The topic may be deleted. Ids are never reused, so a note cannot mean another topic.
+      // The topic may be deleted. Ids are never reused, so a recorded id cannot mean another topic.
       const topic = this.#tables.topics.withId(topicId);
       if (topic !== undefined) yield [topic, offsets];
     }

@@ -4,7 +4,11 @@ import type { Lifecycle } from '../../../lifecycle.ts';
 import type { Deadline } from '../../../requests/deadlines.ts';
 import type { PendingCommands } from '../../../requests/proposals/pending-commands.ts';
 
-/** Records, at the leader, the first pull of each unread topic, and the end of its reader's time to catch up. */
+/**
+ * Ends the keeping of an unread topic (`state.ts`) when its first reader has no backlog. A pull writes no entry, so
+ * apply would not learn of that reader. The leader therefore proposes `topicPulled` at the first pull, and again when
+ * the reader's time to catch up is over.
+ */
 export class FirstPulls implements Deadline, Lifecycle {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;

@@ -3,10 +3,10 @@
  * an extended retention (`UNREAD_TOPICS`). They never stop sends: short disks give them up, and they share a quota
  * (`shares.ts`).
  *
- *  - A consumer group ends that with its first offset. From then on the messages are its backlog.
+ *  - A consumer group makes the topic read with its first offset. From then on the messages are its backlog.
  *  - A pull or a broadcasting member has no backlog. If the topic has messages that outlasted the log, such a reader
  *    gets one more `retentionMs` to catch up. Otherwise the next trim would delete them while it reads.
- *  - The mark outlasts the reader. So the finished messages of a deleted group leave the disks as usual.
+ *  - A topic stays read when its reader has gone. So the finished messages of a deleted group leave the disks as usual.
  */
 
 import type { AppliedEntry } from '../../../../replica/types.ts';
@@ -36,6 +36,7 @@ export class TopicReaders implements StateTable, CommandHandler<typeof READER_CO
   readonly name = 'readTopics';
   readonly level = LevelOf.unreadTopics;
   readonly #tables: Tables;
+  /** Ids of the marked topics. A mark is removed only with its topic. */
   readonly #read = new Set<number>();
   /** By topic id: the log time of the first pull, while its reader may catch up. */
   readonly #catchingUp = new Map<number, number>();
@@ -75,7 +76,10 @@ export class TopicReaders implements StateTable, CommandHandler<typeof READER_CO
     if (topic !== undefined && this.#lacksMark(topic)) this.#mark(topicId);
   }
 
-  /** Called when the feature level has reached that of this table. */
+  /**
+   * Marks the topics in which groups have offsets already. Called when the feature level has reached that of this
+   * table.
+   */
   markExisting(): void {
     for (const { name, offsets } of this.#tables.groups.all())
       for (const key of offsets.keys()) this.groupBegins(name, topicIdOf(key));

@@ -47,8 +47,12 @@ export interface Backlog {
   readonly from: number;
   /** Only for dead letters, which can be two backlogs: the offset at which this one ends. */
   readonly to?: number;
+  /** Retention must keep it, unless an operator's limit forces a trim. */
   readonly isKept: boolean;
-  /** Set while popped messages are not finished: later ones may be. */
+  /**
+   * The group's pop state in the queue, while popped messages are unfinished. Messages after `from` may then be
+   * finished.
+   */
   readonly popped: PopQueue | null;
 }
 
@@ -74,6 +78,9 @@ export interface BacklogSources extends EndTables {
   setting(name: SettingName): number;
 }
 
+/**
+ * A view of the state's tables that finds backlogs. Apply and the leader's plans use the same one, so that they agree.
+ */
 export class Backlogs {
   readonly #state: BacklogSources;
 
@@ -81,7 +88,7 @@ export class Backlogs {
     this.#state = state;
   }
 
-  /** Whether age ends the keeping of dead letters. */
+  /** Whether dead letters are kept only for `deadLetterMs`. From feature level 15 on, an operator must ask for that. */
   get lettersExpire(): boolean {
     return this.#state.featureLevel < LevelOf.lastingLetters || this.#state.setting('deadLetterIsSet') === 1;
   }
@@ -114,6 +121,7 @@ export class Backlogs {
     return kept;
   }
 
+  /** The backlogs of all groups in one queue. */
   in(queue: QueueState, moment: Moment): Backlog[] {
     const { groups } = this.#state;
     const { topic } = queue;

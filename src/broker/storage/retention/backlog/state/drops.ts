@@ -11,6 +11,10 @@ import type { ExtendedRetentions } from '../../extended/state/retentions.ts';
 import type { DROP_COMMANDS } from '../../state/commands.ts';
 import type { Backlog } from './backlogs.ts';
 
+/**
+ * Messages that retention deleted although they were unfinished or to be kept. Where no consumer group lost them,
+ * `group` is EXTENDED_RETENTION or UNREAD.
+ */
 export interface Drop {
   readonly group: string;
   readonly topic: string;
@@ -36,9 +40,10 @@ type PackedRecord = readonly [
 
 /** The unfinished messages that one entry would delete. */
 export class Losses {
-  /** No more than the table can store. */
+  /** By group and topic, but no more rows than the table can store. `messages` counts all of them. */
   readonly drops: Drop[] = [];
   messages = 0;
+  /** Whether a kept backlog is among the losses. Apply then refuses the entry, unless it is forced. */
   includeKept = false;
   /** Kept results of jobs. They are not among the messages. */
   results = 0;
@@ -76,6 +81,10 @@ interface Tables extends AtFeatureLevel {
 /**
  * Counts the messages that retention deleted before a consumer group had finished them, before their extended
  * retention ended, or before their topic had a reader.
+ *
+ * No such loss may be silent: operators see the records in `ledgermq retention drops`, and the group's next consumer
+ * gets a warning (`../service.ts`). A record ends when an operator clears it, with its group or topic, or as the oldest
+ * of a full table.
  */
 export class Drops implements StateTable, CommandHandler<typeof DROP_COMMANDS> {
   readonly name = 'drops';

@@ -15,8 +15,8 @@ import type { POLICY_COMMANDS } from '../../state/commands.ts';
 export const POLICY_SETTINGS = [null, 'keep', 'drop'] as const;
 
 /**
- * Says whether retention may delete the backlog of a topic. The topic's own policy counts first, then that of
- * ALL_TOPICS, then the setting.
+ * Says whether retention may delete the backlog of a topic. Operators set the policies with
+ * `ledgermq retention backlog`. The topic's own policy counts first, then that of ALL_TOPICS, then the setting.
  */
 export class BacklogPolicies implements StateTable, CommandHandler<typeof POLICY_COMMANDS> {
   readonly name = 'backlogPolicies';
@@ -28,7 +28,10 @@ export class BacklogPolicies implements StateTable, CommandHandler<typeof POLICY
     this.#tables = tables;
   }
 
-  /** Policy of topics without their own. null: the trims in the log drop, and a leader proposes no further one. */
+  /**
+   * Policy of topics without their own. null: none is known yet (POLICY_SETTINGS). Trims that are in the log already
+   * then drop backlogs, and a leader proposes no further trim.
+   */
   get general(): BacklogPolicy | null {
     return this.#byTopic.get(ALL_TOPICS) ?? POLICY_SETTINGS[this.#tables.setting('backlogPolicy')] ?? null;
   }

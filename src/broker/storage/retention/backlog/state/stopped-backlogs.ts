@@ -20,8 +20,9 @@ interface Tables extends StateContext {
 }
 
 /**
- * The backlogs that no consumer works on. Consumers skip expired messages themselves; for these backlogs the leader
- * does (`../expiry.ts`).
+ * Finds the backlogs that no consumer works on, and applies `backlogExpire`, which moves their groups past expired
+ * messages. Running consumers skip expired messages themselves; for these backlogs the leader does (`../expiry.ts`).
+ * Nothing is stored here.
  */
 export class StoppedBacklogs implements CommandHandler<typeof EXPIRY_COMMANDS> {
   readonly #tables: Tables;
@@ -30,7 +31,10 @@ export class StoppedBacklogs implements CommandHandler<typeof EXPIRY_COMMANDS> {
     this.#tables = tables;
   }
 
-  /** Dead letters are left out: they are kept for inspection, also if they have expired. */
+  /**
+   * The backlogs of a queue whose group has no members or is paused, and has no popped message that is still invisible.
+   * Dead letters are left out: they are kept for inspection, also if they have expired.
+   */
   in(queue: QueueState, logTimeMs: number): Backlog[] {
     const { backlogs, controls, groups } = this.#tables;
     if (isDlqTopic(queue.topic.name)) return [];

@@ -51,10 +51,13 @@ interface Tables extends StateContext {
 const COPYING_FACTOR = 2;
 
 /**
- * Messages of backlogs and extended retentions that the log does not have any more where they were stored. They are
- * copied to its head before each trim, and their units are part of the state. ConsumeQueues cannot have these units:
- * positions grow with offsets there, but not for copies. Besides, a replica that has only the rest of the log could not
- * rebuild them.
+ * The index of the messages that outlast their segment: those of backlogs, extended retentions and unread topics. The
+ * leader copies them to the log's head before each trim, and commits a `retain` entry. Apply then stores *retained
+ * units* here, by which readers find the copies under the old offsets. A unit ends at a trim that deletes its copy or
+ * finds it beyond its retention (`retained-trim.ts`), or with its topic.
+ *
+ * The queues' index files (ConsumeQueues) cannot have these units: positions grow with offsets there, but not for
+ * copies. Besides, a replica that has only the rest of the log could not rebuild them.
  */
 export class RetainedMessages implements LargeStateTable, CommandHandler<typeof RETAIN_COMMANDS> {
   readonly name = 'kept';
@@ -132,6 +135,7 @@ export class RetainedMessages implements LargeStateTable, CommandHandler<typeof 
     return { error: 0, results: [messages] };
   }
 
+  /** Stores the units of an entry with references to copies. They replace earlier units at the same offsets. */
   #retain(
     command: CommandOf<'keep' | 'retain' | 'retainSome'>,
     entry: AppliedEntry,
@@ -210,7 +214,7 @@ export class RetainedMessages implements LargeStateTable, CommandHandler<typeof 
 
   /** Applies a result of after(). */
   trim({ queues, size, rests }: RetainedTrim): void {
-    // Some of the entries are gone.
+    // The trim has deleted some of the cached entries of runs.
     this.runs.clear();
     for (const [queue, rest] of rests) queue.retained = rest;
     this.#queues = queues;

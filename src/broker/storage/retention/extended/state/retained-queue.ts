@@ -7,14 +7,19 @@ import type { Gaps } from '../../gaps/state/gaps.ts';
 import { endOf, type RetainedUnit } from './retained-unit.ts';
 import { batchesOf, isInRun, partOfRun, type RunReader } from './runs.ts';
 
-/** Numbers in a packed unit. A queue that has runs adds their entry to each unit. */
+/**
+ * The numbers that a snapshot stores for each unit. In a queue with runs, each unit has two more, for a run's entry.
+ */
 export const RETAINED_COLUMNS = { plain: 7, withRuns: 9 } as const;
 const UNITS_PER_STEP = 4_096;
 
-/** The retained units of one queue, by offset, with nothing but the queue's gaps between them; never empty. */
+/**
+ * The part of a queue whose messages are read from copies (`retained-messages.ts`), as `QueueState.retained`. Its units
+ * are sorted by offset, with nothing but the queue's gaps between them. A queue without such units has null instead.
+ */
 export class RetainedQueue {
   #units: RetainedUnit[] = [];
-  /** Both sums are stored, because lists and scrapes add them up over all queues. */
+  /** This sum and `#messages` are stored, because lists and metrics add them up over all queues. */
   #bytes = 0;
   #messages = 0;
   readonly #runs: RunReader;
@@ -27,6 +32,7 @@ export class RetainedQueue {
     return this.#units;
   }
 
+  /** The number of offsets from `begin` to `end`, including those in gaps. */
   get messages(): number {
     return this.#messages;
   }
@@ -89,7 +95,7 @@ export class RetainedQueue {
     this.#added(from, from + added.length + 1);
   }
 
-  /** A copy without the units that lie within gaps, which may be empty; itself if there are none. */
+  /** A new queue without the units that lie within gaps, which may be empty; this queue if there are none. */
   *outside(gaps: Gaps, budget: Budget): Task<RetainedQueue> {
     if (gaps.length === 0) return this;
     const units: RetainedUnit[] = [];
@@ -100,7 +106,7 @@ export class RetainedQueue {
     return units.length === this.#units.length ? this : yield* this.#with(units, budget);
   }
 
-  /** A copy without the first `n` units; null if none is left. */
+  /** A new queue without the first `n` units; null if none is left. */
   *without(n: number, budget: Budget): Task<RetainedQueue | null> {
     return n >= this.#units.length ? null : yield* this.#with(this.#units.slice(n), budget);
   }

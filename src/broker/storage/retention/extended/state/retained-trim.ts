@@ -35,7 +35,7 @@ export interface RetainedTrim {
   readonly crowdedOut: ReadonlyMap<QueueState, number>;
 }
 
-/** The units of a queue from index `from` on are left so far. */
+/** One queue during the computation. Each rule can only raise `from`: the units from that index on are left so far. */
 interface Left {
   readonly key: number;
   readonly queue: QueueState;
@@ -60,8 +60,13 @@ const ownBytes: Cost = ({ units, from }, at) => {
 };
 
 /**
- * Leaves out the messages whose copies are before the trim, that are too old, or that exceed a quota. It changes no
- * state.
+ * Computes which retained units a trim leaves, for apply (`../../state/log-trims.ts`). It changes no state. Queues lose
+ * their oldest units, by three rules in turn:
+ *  - A unit goes if the trim deletes its copy, or if it is too old for its extended retention.
+ *  - Each extended retention drops what exceeds its quota of bytes.
+ *  - All queues together drop what exceeds the state's limit of units.
+ *
+ * The units of a kept backlog go only if the trim deletes their copies.
  * @param queues those with retained messages, by queueKey
  */
 export function* retainedAfter(
@@ -87,7 +92,8 @@ export function* retainedAfter(
       if (at < young && logTimeMs >= oldestMs) young = at;
       if (budget.shouldYield(1)) yield;
     }
-    // Messages before uncopied ones could not be read, so they are dropped, too.
+    // The trim deletes uncopied messages after the last unit. A queue cannot have such a hole, so all units are
+    // dropped.
     if (queue.gaps.skip(end) < trim.logMinOffsetOf(queue)) lost = units.length;
     const keptFrom = Math.max(lost, retained.indexOf(trim.kept.get(queue) ?? end));
     const left = { key, queue, retention, retained, units, keptFrom, from: Math.min(keptFrom, Math.max(lost, young)) };

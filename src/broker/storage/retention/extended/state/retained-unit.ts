@@ -5,13 +5,13 @@ export interface RunEntry {
 }
 
 /**
- * Messages of a queue that the log does not have any more where they were stored: a reference at the log's head points
+ * The index row of messages that outlast their segment (`retained-messages.ts`): a reference at the log's head points
  * at a copy of their batch.
  */
 export interface RetainedUnit {
   readonly baseOffset: number;
   readonly count: number;
-  /** Position of the reference, in a `keep` entry. */
+  /** Position of the reference, in a `keep`, `retain` or `retainSome` entry. */
   readonly referencePosition: number;
   /** Position of the copy that the reference points at. */
   readonly position: number;

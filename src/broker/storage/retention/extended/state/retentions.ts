@@ -19,8 +19,8 @@ import type { RETENTION_COMMANDS } from '../../state/commands.ts';
 /** Name of the extended retention of all dead letters that have none of their own. */
 export const ALL_DEAD_LETTERS = `${DLQ_TOPIC_PREFIX}*`;
 /**
- * A job that waits for others can be delayed for 40 days, and then be a dead letter for 30. Small disks get a lower
- * quota.
+ * The retention of job results unless an operator sets one. A job that waits for the results of others can be delayed
+ * for 40 days, and then be a dead letter for 30. Small disks get a lower quota.
  */
 export const DEFAULT_RESULTS: LongerRetention = {
   name: RESULTS_TOPIC,
@@ -81,7 +81,9 @@ export class ExtendedRetentions implements StateTable, CommandHandler<typeof RET
     return this.#byName.size;
   }
 
-  /** The table of kept results saves it. */
+  /**
+   * The quota of results unless an operator sets one. Snapshots have it in the table of kept results, not in this one.
+   */
   get defaultResultBytes(): number {
     return this.#defaultOfResults.maxBytes;
   }
@@ -91,7 +93,7 @@ export class ExtendedRetentions implements StateTable, CommandHandler<typeof RET
     this.changes++;
   }
 
-  /** Of all results. Each of their topics has an equal part of the quota. */
+  /** The retention of all results together. Each of their topics has an equal part of the quota. */
   get ofResults(): LongerRetention {
     return this.#byName.get(RESULTS_TOPIC) ?? this.#defaultOfResults;
   }
@@ -105,7 +107,7 @@ export class ExtendedRetentions implements StateTable, CommandHandler<typeof RET
     return this.#shares.parts;
   }
 
-  /** Whether an operator has set it. */
+  /** Whether an operator has set a retention with this name. */
   has(name: string): boolean {
     return this.#byName.has(name);
   }
@@ -126,7 +128,7 @@ export class ExtendedRetentions implements StateTable, CommandHandler<typeof RET
     return this.#byName.get(name) ?? (isDlqTopic(name) ? this.#byName.get(ALL_DEAD_LETTERS) : undefined);
   }
 
-  /** The same, or that of unread topics. */
+  /** The retention that keeps a topic's messages: of(), or else UNREAD_TOPICS if the topic awaits its first reader. */
   keeping(topic: TopicState): LongerRetention | undefined {
     return this.of(topic) ?? (this.#tables.readers.isUnread(topic) ? UNREAD_TOPICS : undefined);
   }

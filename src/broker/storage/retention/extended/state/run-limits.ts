@@ -12,9 +12,12 @@ import { BATCHES_PER_RUN, type RunLimits } from './runs.ts';
  * limit: a run for each hour would use up the state's units.
  */
 const DEAD_LETTER_SPAN_MS = 3_600_000;
-/** A quota drops whole runs, so the runs of all queues together are at most this part of it. */
+/**
+ * A quota drops whole runs. So one run of each queue together may take only 1/32 of it, or too much would go at once.
+ */
 const RUNS_PER_QUOTA = 32;
 
+/** Each batch has a unit of its own, as at the feature levels before runs. */
 export const NO_RUNS: RunLimits = { spanMs: 0, maxBytes: 0 };
 
 export interface RunSources {

@@ -14,7 +14,7 @@ import { endOf, type RetainedUnit, type RunEntry } from './retained-unit.ts';
 
 /** Maximum number of references in a `retain` entry. */
 export const BATCHES_PER_RUN = 1_024;
-/** Each takes up to 150 KB. */
+/** Entries of runs that RunReader caches. Each takes up to 150 KB. */
 const MAX_CACHED_ENTRIES = 128;
 
 export interface RunLimits {
@@ -130,7 +130,8 @@ export function batchesIn(entry: Uint8Array, { position }: RunEntry): RetainedUn
 }
 
 /**
- * Whether a batch of its entry belongs to a run. A run that begins or ends within the batch has lost it to its slices.
+ * Whether a batch of a run's entry still belongs to the run. If the run begins or ends within the batch, a later entry
+ * has replaced the batch by slices.
  */
 export const isInRun = (run: RetainedUnit, batch: RetainedUnit): boolean =>
   batch.baseOffset >= run.baseOffset && endOf(batch) <= endOf(run);
@@ -138,7 +139,9 @@ export const isInRun = (run: RetainedUnit, batch: RetainedUnit): boolean =>
 export const batchesOf = (run: RetainedUnit, all: readonly RetainedUnit[]): RetainedUnit[] =>
   all.filter((batch) => isInRun(run, batch));
 
-/** Reads the batches of runs from the log, and keeps those of the last entries. Not part of the state. */
+/**
+ * Reads the batches of runs from the log, and caches those of the entries that were used last. Not part of the state.
+ */
 export class RunReader {
   /** By the position of their entry; the one that was used last is at the end. */
   readonly #cached = new BoundedMap<number, readonly RetainedUnit[]>(MAX_CACHED_ENTRIES);

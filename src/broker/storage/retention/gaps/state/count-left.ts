@@ -2,7 +2,8 @@ import type { ReadonlyRuns } from '../../../../jobs/pop/state/offset-runs.ts';
 import type { Gaps } from './gaps.ts';
 
 /**
- * The offsets that a consumer group is going to pass without a delivery. After a reset, an offset can be in all three.
+ * The offsets that a consumer group is going to pass without a delivery: deleted ones, removed jobs, and messages that
+ * it has sent back for a retry. After a reset of its offsets, an offset can be in all three sets.
  */
 export interface Passed {
   readonly gaps: Gaps;
@@ -11,8 +12,9 @@ export interface Passed {
 }
 
 /**
- * Number of offsets in [from, to) that are not passed. A trim deletes a range for which this is 0. So subtracting an
- * offset twice would hide an unfinished message, and lose it.
+ * Number of offsets in [from, to) that the group still has to finish, for `QueueEnds`: those that are in none of the
+ * three sets. A trim deletes a range for which this is 0. So subtracting an offset twice would hide an unfinished
+ * message, and lose it.
  */
 export function countLeft(from: number, to: number, { gaps, removed, sentBack }: Passed): number {
   if (from >= to) return 0;

@@ -60,6 +60,7 @@ export interface GapSources extends EndTables {
   readonly featureLevel: number;
 }
 
+/** Applies `thin`, and saves the gaps of all queues in snapshots. Readers find them as `QueueState.gaps`. */
 export class GapTable implements LargeStateTable, CommandHandler<typeof GAP_COMMANDS> {
   readonly name = 'gaps';
   readonly level = LevelOf.gaps;
@@ -84,7 +85,7 @@ export class GapTable implements LargeStateTable, CommandHandler<typeof GAP_COMM
     return this.#state.backlogs.in(queue, ANY_MOMENT);
   }
 
-  /** The same for many queues, in one pass over the groups. */
+  /** backlogsIn() for many queues, in one pass over the groups. Queues that cannot have gaps are left out. */
   *backlogsOf(queues: Iterable<QueueState>, budget: Budget): Task<ReadonlyMap<QueueState, readonly Backlog[]>> {
     const found = new Map<QueueState, Backlog[]>();
     for (const queue of queues) {
@@ -103,7 +104,7 @@ export class GapTable implements LargeStateTable, CommandHandler<typeof GAP_COMM
     return yield* withRuns(gaps, removed, budget);
   }
 
-  /** The runs that become gaps because they were removed. */
+  /** The runs of offsets that become gaps because their jobs or dead letters were removed. */
   *removedIn(queue: QueueState, backlogs: readonly Backlog[], to: number, budget: Budget): Task<Bounds> {
     if (this.#state.featureLevel < LevelOf.removedGaps) return [];
     return yield* removedRuns(this.#state, queue, backlogs, to, budget);
@@ -113,6 +114,7 @@ export class GapTable implements LargeStateTable, CommandHandler<typeof GAP_COMM
     return !topic.internal || (isDlqTopic(topic.name) && this.#state.featureLevel >= LevelOf.removedGaps);
   }
 
+  /** Computes the new gaps over several turns before the entry is applied, so that handle() is short. */
   *prepare({ topicId, queueId, to }: Thin, index: number, budget: Budget): Task {
     const queue = this.#state.topics.queue(topicId, queueId);
     if (queue === undefined) return;
@@ -153,7 +155,7 @@ export class GapTable implements LargeStateTable, CommandHandler<typeof GAP_COMM
     else this.#queues.set(key, queue);
   }
 
-  /** Called after each trim. */
+  /** Called after each trim. Forgets the gaps that end before their queue's new start. */
   trimmed(): void {
     for (const queue of this.#queues.values()) this.#set(queue, queue.gaps.after(queue.minOffset));
   }

@@ -2,12 +2,15 @@ import { placeIn } from '../../../../../base/sorted.ts';
 import type { Budget, Task } from '../../../../../base/task.ts';
 
 /**
- * The deleted offsets within a queue (`gap-table.ts`). The value never changes, so plans and snapshots share it. Every
- * lag and every read asks it, so no question takes more than a binary search.
+ * The deleted offsets within a queue (`gap-table.ts`). An instance never changes, so plans and snapshots share it.
+ * Every read and every count of a lag uses it, so no lookup takes more than a binary search.
  */
 export class Gaps {
   static readonly NONE: Gaps = new Gaps(new Float64Array(0), new Float64Array(1));
-  /** The first offset and the end of each gap, ascending. Gaps are not empty, and do not touch. */
+  /**
+   * The first offset and the end of each gap, ascending: [3, 5, 9, 10] says that 3, 4 and 9 are deleted. Gaps are not
+   * empty, and do not touch. So an offset is in a gap if an odd number of bounds is at or below it.
+   */
   readonly bounds: Float64Array;
   /** A running sum of their lengths: before each gap, and after the last. Only its differences have a meaning. */
   readonly #sums: Float64Array;
@@ -41,7 +44,7 @@ export class Gaps {
     return this.skip(offset) > offset;
   }
 
-  /** Whether all of so many offsets are deleted. */
+  /** Whether all `count` offsets from `offset` on are deleted. */
   covers(offset: number, count: number): boolean {
     return this.skip(offset) >= offset + count;
   }

@@ -16,7 +16,10 @@ import { thinned } from './thinned.ts';
 /** The first offset and the end of each run, ascending. Runs may touch, but do not overlap. */
 export type Bounds = ArrayLike<number>;
 
-/** The offsets before `to` that each backlog has removed or finished; none if nothing is removed there. */
+/**
+ * The offsets before `to` that each backlog has removed or finished; none if nothing is removed there. In a queue of
+ * dead letters, the group that owns them must not need them either.
+ */
 export function* removedRuns(
   tables: EndTables,
   queue: QueueState,
@@ -54,6 +57,7 @@ function* boundsOf(runs: ReadonlyRuns | undefined, budget: Budget): Task<Bounds>
   return bounds;
 }
 
+/** The offsets that are in both lists. */
 function* common(a: Bounds, b: Bounds, budget: Budget): Task<Bounds> {
   const both: number[] = [];
   for (let i = 0, j = 0; i < a.length && j < b.length;) {

@@ -14,8 +14,10 @@ interface OverlappingRuns {
 }
 
 /**
- * The gaps that a queue has once the messages before `to` are deleted which none of its backlogs needs. It changes no
- * state. If workers go on between the steps, the result may spare jobs that they have finished meanwhile.
+ * The gaps that a queue has after the messages before `to` that no backlog needs are deleted (`gap-table.ts`). If the
+ * only group has popped the offsets 0 to 99, and 7 and 40 are unfinished, the gaps are 0–6, 8–39 and 41–99.
+ *
+ * It changes no state. If workers go on between its turns, the result may spare jobs that they have finished meanwhile.
  */
 export function* thinned(queue: QueueState, backlogs: readonly Backlog[], to: number, budget: Budget): Task<Gaps> {
   const { gaps, minOffset, nextOffset } = queue;
@@ -45,7 +47,7 @@ export function* thinned(queue: QueueState, backlogs: readonly Backlog[], to: nu
   return yield* Gaps.of(bounds.slice(0, length), budget);
 }
 
-/** The popped and the waiting messages of all groups. */
+/** The unfinished messages that the groups' cursors have passed: popped ones, and those that wait behind their key. */
 function* unfinishedBefore(before: number, backlogs: readonly Backlog[], budget: Budget): Task<OverlappingRuns> {
   const starts: number[] = [];
   const ends: number[] = [];

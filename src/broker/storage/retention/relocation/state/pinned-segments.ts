@@ -3,8 +3,10 @@ import type { SegmentBases } from '../../state/segments.ts';
 
 /**
  * Segments into which deliveries in later segments point. The retention of a message that was delivered by reference
- * counts from its delivery, so its bytes stay as long as the segment with the reference. Each segment has one number:
- * the newest segment that points into it.
+ * counts from its delivery, so its bytes stay as long as the segment with the reference. For example, a message that is
+ * stored on Monday and due on Friday pins Monday's segment until Friday's is trimmed, unless retention copies it.
+ *
+ * Each segment has one number: the newest segment that points into it. The row ends when that segment is trimmed.
  */
 export class PinnedSegments implements StateTable {
   readonly name = 'heldSegments';

@@ -41,16 +41,20 @@ const NAME = 0;
 const PLACE = 1;
 const STORED_MS = 2;
 const COLUMNS = 3;
+/** Numbers for each batch in the command `carry`. */
 const FIELDS = 3;
 
 /**
- * Batches that were copied to the log's head, because something still refers to them where the log is trimmed.
+ * Lets readers find the batches that were copied to the log's head, because references still pointed at them when their
+ * segment was trimmed.
  *
- * References in queues cannot be changed. So the position in a reference is the name of a batch, and this table has the
- * place of each batch that was copied; all others are where their name says. Delayed messages wait again instead, as
- * references at the log's head that refer to the copies: their units must be in the retained log, or a queue that is
- * rebuilt would lack them. Their old units are marked as moved until the trim removes them: by a row here, or from
- * feature level 10 on mostly by one position for each bucket of the wheel.
+ * References in queues cannot be changed. So the position in a reference is the *name* of a batch, and this table has
+ * the *place* of each batch that was copied; all others are where their name says. If the batch at position 500 is
+ * copied to 9,000, its references still say 500, and placeOf(500) is 9,000. A row ends when a trim deletes its copy.
+ *
+ * Delayed messages get new timers instead, as references at the log's head that refer to the copies: their units must
+ * be in the retained log, or a queue that is rebuilt would lack them. Their old units are marked as moved until the
+ * trim removes them: by a row here, or from feature level 10 on mostly by one position for each bucket of the wheel.
  */
 export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof RELOCATE_COMMANDS> {
   readonly name = 'carried';
@@ -162,8 +166,8 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
   }
 
   /**
-   * Records that a reference, which is being applied, points at a batch. What the leader gathered before is not
-   * complete any more.
+   * Records that a reference, which is being applied, points at a batch. The leader may have planned a trim without
+   * knowing of it, and mayTrim() then refuses that trim.
    */
   refer(name: number, sizeBytes: number): void {
     if (this.#tables.featureLevel < LevelOf.relocation) return;
@@ -173,8 +177,8 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
   }
 
   /**
-   * Whether the waiting unit at a position is void, by its row or because the log was trimmed. Timers.isWaiting() knows
-   * all marks.
+   * Whether the timer at a position was replaced by a newer one, as far as this table knows: it has a row, or lies
+   * before the log's start. Timers.isWaiting() also asks the wheel.
    */
   isMoved(position: number): boolean {
     return position < this.#tables.segments.startPosition || this.#moved.has(position);
@@ -185,7 +189,7 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
     this.changes++;
   }
 
-  /** Delayed messages were moved to the log's head. */
+  /** Called when delayed messages have got new timers at the log's head, so that running searches are repeated. */
   waitsAgain(): void {
     this.changes++;
   }

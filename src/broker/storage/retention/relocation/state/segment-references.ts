@@ -3,7 +3,10 @@ import type { SegmentBases } from '../../state/segments.ts';
 /** In place of the base of a lost batch. References to those are not counted. */
 export const NO_SEGMENT = -1;
 
-/** Counts references into the log by segment, so that no trim removes bytes that something pending still needs. */
+/**
+ * Counts by segment the waiting timers and the batches that they refer to, so that no trim removes bytes that a delayed
+ * message or a retry still needs. The table of timers owns it, and releases the counts of timers that no longer wait.
+ */
 export class SegmentReferences {
   readonly #segments: SegmentBases;
   /** Base of a segment → number of references into it. */
@@ -31,6 +34,7 @@ export class SegmentReferences {
     if (base !== NO_SEGMENT) this.#counts.set(base, (this.#counts.get(base) ?? 0) + 1);
   }
 
+  /** Removes the counts of segments that are gone. */
   forget(isGone: (base: number) => boolean): void {
     for (const base of [...this.#counts.keys()]) if (isGone(base)) this.#counts.delete(base);
   }
@@ -41,7 +45,10 @@ export class SegmentReferences {
     return false;
   }
 
-  /** @param released pairs [base, count] @returns whether there are so many references */
+  /**
+   * @param released pairs [base, count]
+   * @returns whether each segment has at least that many references
+   */
   canRelease(released: readonly number[]): boolean {
     for (let i = 0; i < released.length; i += 2) {
       if (
