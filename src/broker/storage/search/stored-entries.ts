@@ -45,6 +45,8 @@ const MAX_REFERENCES_OF_BATCH = 8_192;
  * attempt.
  */
 const MAX_LOOKS = 16;
+/** Read from the files with an entry's header, so that a single job or a command usually costs one read. */
+const FIRST_READ_BYTES = 1_024;
 
 /**
  * Reads whole verified entries by their position, and finds the places of their messages. For searches that start from
@@ -112,13 +114,16 @@ export class StoredEntries {
     if (position < state.startPosition()) return null;
     try {
       const header =
-        replica.readHot(position, ENTRY_HEADER_BYTES) ?? (await this.#reader.readBytes(position, ENTRY_HEADER_BYTES));
+        replica.readHot(position, ENTRY_HEADER_BYTES) ?? (await this.#reader.readBytes(position, FIRST_READ_BYTES));
       if (decodeReference(header, 0) !== null) return null;
       const sizeBytes = isHeaderAt(header, position) ? readU32(header, Entry.sizeBytes) : 0;
       // Only applied entries are indexed. So other bytes are damage, and must not be reported as "not found".
       if (sizeBytes <= ENTRY_HEADER_BYTES || sizeBytes > ENTRY_HEADER_BYTES + MAX_ENTRY_BODY_BYTES)
         return this.#reader.verified(header, position);
-      const entry = await this.#reader.entry(position, sizeBytes, true);
+
+      const known = sizeBytes <= header.length ? header.subarray(0, sizeBytes) : replica.readHot(position, sizeBytes);
+      const bytes = known?.slice() ?? (await this.#reader.readBytes(position, sizeBytes));
+      const entry = this.#reader.verifiedOfAnyType(bytes, position);
       return entry[Entry.type] === EntryType.relocated ? this.#reader.asStored(entry, position) : entry;
     } catch (error) {
       if (error instanceof LedgerError && error.code === 'OFFSET_OUT_OF_RANGE') return null;

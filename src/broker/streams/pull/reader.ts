@@ -506,13 +506,9 @@ export class Reader {
    * Reads one batch entry, header included. Returns a verified copy.
    * @throws LedgerError REPAIRING, OFFSET_OUT_OF_RANGE
    */
-  async entry(position: number, sizeBytes: number, mayBeCommand = false): Promise<Uint8Array> {
+  async entry(position: number, sizeBytes: number): Promise<Uint8Array> {
     const hot = this.#context.replica.readHot(position, sizeBytes);
-    const entry = hot?.slice() ?? (await this.readBytes(position, sizeBytes));
-
-    const hasCommand = entry[Entry.type] === EntryType.command || entry[Entry.type] === EntryType.delivery;
-    const isIntactCommand = mayBeCommand && hasCommand && isIntactEntry(entry, position);
-    return isIntactCommand ? entry : this.verified(entry, position);
+    return this.verified(hot?.slice() ?? (await this.readBytes(position, sizeBytes)), position);
   }
 
   /** The same for the entry of a command. */
@@ -607,6 +603,12 @@ export class Reader {
   verified(entry: Uint8Array, position: number): Uint8Array {
     if (isIntactBatchEntry(entry, position)) return entry;
     throw this.#damaged(position);
+  }
+
+  /** The same for an entry that may also have a command. */
+  verifiedOfAnyType(entry: Uint8Array, position: number): Uint8Array {
+    const hasCommand = entry[Entry.type] === EntryType.command || entry[Entry.type] === EntryType.delivery;
+    return hasCommand && isIntactEntry(entry, position) ? entry : this.verified(entry, position);
   }
 
   #damaged(position: number): LedgerError {
