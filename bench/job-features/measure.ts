@@ -34,9 +34,14 @@ export async function measurePart(rows: readonly Row[], { rounds, isAlone, sizeO
   await using bull = isAlone || rows.every(({ bullmq }) => bullmq === undefined) ? null : await Bull.start();
   const measured = rows.map((row): Measured => ({ row, size: sizeOf(row), rounds: [], hasFailed: false }));
 
-  for (const row of new Set(rows.flatMap(({ warmUp }) => warmUp ?? []))) {
-    await inTime(row.ours(ours, sizeOf(row)));
-    if (bull !== null && row.bullmq !== undefined) await inTime(row.bullmq(bull, sizeOf(row)));
+  for (const warmUp of new Set(rows.flatMap((row) => row.warmUp ?? []))) {
+    try {
+      await inTime(warmUp.ours(ours, sizeOf(warmUp)));
+      if (bull !== null && warmUp.bullmq !== undefined) await inTime(warmUp.bullmq(bull, sizeOf(warmUp)));
+    } catch (error) {
+      for (const each of measured) each.hasFailed ||= each.row.warmUp === warmUp;
+      console.error(`the warm-up ${warmUp.name} has failed:`, error);
+    }
   }
 
   // Round 0 is the warm-up of each row's own load.

@@ -1,10 +1,10 @@
 /** Queues of a fixed length that several rows share, and the rows that run one call on a small and on a large one. */
 import type { JobQueue } from '../../src/index.ts';
 import { type Bull, type BullQueue, bullJobs } from './bullmq.ts';
-import { urlOf } from './http.ts';
+import { call, urlOf } from './http.ts';
 import { drain, type Ours } from './ours.ts';
 import type { Row } from './row.ts';
-import { bodyOf, times } from './work.ts';
+import { bodyOf, rateOfLoops, times } from './work.ts';
 
 export const SMALL_JOBS = 1_000;
 const LARGE_JOBS = 100_000;
@@ -12,6 +12,7 @@ const LARGE_JOBS = 100_000;
 const MOST_BULLMQ_JOBS = 10_000;
 /** A prime, so that steps of this size reach each job of a queue once. */
 const STRIDE = 7_919;
+const WARMING_CALLERS = 4;
 
 export const keyOf = (at: number): string => `key-${at}`;
 
@@ -80,6 +81,26 @@ const bullStock = shared(async (bull: Bull, state, jobs) => {
   return new Stock(queue, ids, sinceMs);
 });
 
+/** The loads of one caller end before V8 has compiled the lookup of a job, and the way of a request over HTTP. */
+const WARM_LOOKUPS: Row = {
+  name: 'warm-lookups',
+  title: 'the warm-up of all calls',
+  size: 10_000,
+  async ours(ours, size) {
+    const stock = await ourStock(ours, 'finished', SMALL_JOBS);
+    const url = await urlOf(ours, stock.queue);
+    return await rateOfLoops(WARMING_CALLERS, size, async () => {
+      const { id } = stock.draw();
+      await stock.queue.history(id);
+      await call('GET', `${url}/jobs/${id}/history`);
+    });
+  },
+  async bullmq(bull, size) {
+    const stock = await bullStock(bull, 'finished', SMALL_JOBS);
+    return await rateOfLoops(WARMING_CALLERS, size, () => stock.queue.getJob(stock.draw().id));
+  },
+};
+
 type StockLoad<Queue, Means> = (stock: Stock<Queue>, size: number, means: Means) => Promise<number>;
 
 /** A call whose cost should not depend on the length of the queue. */
@@ -99,6 +120,7 @@ export function rowsOf({ name, title, size, state, node, http, bullmq }: Call): 
       name: rowName,
       title: `${pairTitle}; ${jobs.toLocaleString('en')} ${state} jobs`,
       size,
+      warmUp: WARM_LOOKUPS,
       ours: async (ours, count) => load(await ourStock(ours, state, jobs), count, ours),
       ...(bullmq && {
         bullmq: async (bull, count) =>
