@@ -404,10 +404,7 @@ export class PopService implements Lifecycle {
     if (typeof source === 'number') {
       this.#act(pop, pop.obstacle ?? { kind: 'park', topic, forMs: source - logTimeMs, isHeld: heldUntilMs !== null });
     } else if (source.step === 'prepare') this.#prepare(pop, topic, source);
-    else {
-      if (consumer.kind !== 'handler' && this.#context.clock.monotonicMs() >= pop.endMs) noteQueueEnds(pop, topic);
-      this.#attempt(pop, source);
-    }
+    else this.#attempt(pop, source);
   }
 
   /** Reading the keys of a flood can take longer than the pop's client waits. */
@@ -446,6 +443,7 @@ export class PopService implements Lifecycle {
   #beginAttempt(pop: OpenPop, reservations: readonly Reservation[] = []): Done {
     pop.become('attempting');
     pop.obstacle = null;
+    this.#overdue.attemptBegins(pop);
 
     return (outcome) => {
       const first = reservations[0] ?? null;

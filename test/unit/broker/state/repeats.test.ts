@@ -295,7 +295,8 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
   },
   [Op.pop]: {
     prepare: messages,
-    request: () => popped,
+    // After its wait, the answer would also tell whether further messages wait, which changes meanwhile.
+    request: () => ({ ...popped, waitMs: 1_000 }),
     meanwhile: messages,
     says: { baseOffset: 0, count: 4, attempts: 0 },
   },

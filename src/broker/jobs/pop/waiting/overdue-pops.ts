@@ -58,6 +58,15 @@ export class OverduePops {
     return this.#reservations.concernOlder(group, topic, queueId, noteQueueEnds(pop, topic));
   }
 
+  /** For leavesNothing(). The attempt may take a while, and messages that arrive meanwhile do not count. */
+  attemptBegins(pop: OpenPop): void {
+    const { clock, state } = this.#context;
+    if (pop.request.consumer?.kind === 'handler' || clock.monotonicMs() < pop.endMs) return;
+
+    const topic = state.topics.named(pop.request.topic);
+    if (topic !== undefined) noteQueueEnds(pop, topic);
+  }
+
   /**
    * Whether an overdue pop's delivery leaves no message waiting that was stored when its wait ended. A client that can
    * use none of the delivered messages must otherwise pop again, and a steady sender of such messages would never let
