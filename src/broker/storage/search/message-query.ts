@@ -118,9 +118,9 @@ export class MessageQuery {
   }
 
   /**
-   * Searches the half messages that the broker rolled back because their producer did not answer its last check. The
-   * index has their keys under the original topics, so this reads the queue itself, from the newest message on; there
-   * are few.
+   * Searches the half messages that the broker rolled back because their transactions were still open after the last
+   * check. The index has their keys under the original topics, so this reads the queue itself, from the newest message
+   * on; there are few.
    * @param before an offset, which is the cursor in this topic
    */
   async #discarded(

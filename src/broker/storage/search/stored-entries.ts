@@ -67,9 +67,11 @@ export class StoredEntries {
   }
 
   /**
-   * Repeats a search whose result is not `final` if entries were moved or removed meanwhile: the wanted entry may have
-   * moved past the part of the index that was already read. A search whose read a trim has overtaken is repeated, too.
-   * Rejects with LedgerError NOT_READY after too many attempts.
+   * Runs a search of an index so that retention cannot make it miss an entry. If entries were relocated or trimmed
+   * meanwhile, the wanted one may have moved into the part of the index that was already read, so the search is
+   * repeated. It is also repeated if a trim made one of its reads fail. Rejects with LedgerError NOT_READY after too
+   * many attempts.
+   * @param final whether a result is right whatever has moved, such as a message that was found
    */
   async steadily<T>(look: () => Promise<T>, final: (result: T) => boolean): Promise<T> {
     const { state } = this.#context;
@@ -99,7 +101,7 @@ export class StoredEntries {
     return entry === null || this.#isHidden(entry) ? null : entry;
   }
 
-  /** The same for the entries of hidden topics alone. No client may get them. */
+  /** Like at(), but only for the entries of hidden topics, which store packed results. No client may get them. */
   async hiddenAt(position: number): Promise<Uint8Array | null> {
     const entry = await this.#read(position);
     return entry !== null && this.#isHidden(entry) ? entry : null;
@@ -186,28 +188,28 @@ export class StoredEntries {
     return placed.filter((index) => hidden?.has(isSingle ? baseOffset : baseOffset + index, position, index) !== true);
   }
 
-  /** Finds a half message that was rolled back after the last check. */
+  /** Finds a half message that the broker rolled back because its transaction was still open after the last check. */
   async discardedPlacesOf(entry: Uint8Array): Promise<readonly StoredPlace[]> {
     const topic = this.#context.state.topics.named(DISCARDED_HALF_MESSAGES_TOPIC);
     if (topic === undefined || (batchFlags(entry, ENTRY_HEADER_BYTES) & BatchFlag.half) === 0) return [];
     return this.#delivered(readU53(entry, Entry.position), topic.id, readU53(entry, Entry.logTimeMs));
   }
 
-  /** Finds the places of a moved batch whose topic has an extended retention than the log. */
+  /** Finds the offsets of a batch that was relocated for a backlog, an extended retention or an unread topic. */
   async #retained(position: number, topicId: number): Promise<StoredPlace[]> {
     const places: StoredPlace[] = [];
     for (const { referencePosition, reference } of await this.referencesOf(position)) {
       if (reference.topicId !== topicId) continue;
       const queue = this.#context.state.topics.queue(topicId, reference.queueId);
       const unit = (await queue?.copyOf(referencePosition)) ?? null;
-      // Until the log is truncated, the batch is found where it was first stored.
+      // Until the log is trimmed, the batch is found where it was first stored.
       if (queue === undefined || unit === null || unit.baseOffset >= queue.logMinOffset) continue;
       places.push({ queue, baseOffset: unit.baseOffset, reference, logTimeMs: unit.logTimeMs });
     }
     return places;
   }
 
-  /** The first references that refer to a batch. */
+  /** The references that point at a batch, up to MAX_REFERENCES_OF_BATCH. */
   async referencesOf(
     position: number,
   ): Promise<{ readonly referencePosition: number; readonly reference: DeliveryReference }[]> {
@@ -232,7 +234,7 @@ export class StoredEntries {
   }
 }
 
-/** @returns −1 if the batch does not have the id */
+/** @returns the index of the message with this id in the entry's batch; −1 if the batch does not have the id */
 export function messageIndex(entry: Uint8Array, id: MessageId): number {
   if (!equalBytes(batchIdHigh(entry, ENTRY_HEADER_BYTES), id.high)) return -1;
   const index = id.low - batchIdLow(entry, ENTRY_HEADER_BYTES);
@@ -247,13 +249,16 @@ function isHeaderAt(bytes: Uint8Array, position: number): boolean {
   );
 }
 
-/** @returns null when the queue does not contain it: a duplicate that apply rejected is in the log but in no queue */
+/**
+ * The first offset of the batch or reference at a log position.
+ * @returns null when the queue does not contain it: a duplicate that apply rejected is in the log but in no queue
+ */
 export async function baseOffsetOf(queue: QueueState, position: number): Promise<number | null> {
   const unit = await unitAt(queue, position);
   return unit === null ? null : (unit.baseOffset[0] as number);
 }
 
-/** @returns the unit at that position, in the first reference of the columns; null when the queue has none */
+/** @returns a UnitBatch whose only row is the queue's unit at that log position; null when the queue has none */
 export async function unitAt(
   queue: QueueState,
   position: number,
