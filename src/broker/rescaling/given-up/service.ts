@@ -18,10 +18,11 @@ const REPEAT_MS = 200;
 /**
  * # Broker groups that were given up
  *
- * A group that is down cannot store its own removal, so the others store it. Their routes leave out that group and its
- * topics, even if it starts again. Their leaders then tell its leader, which stores the same and marks its group as
- * removed. From then on the group refuses sends and is missing in its own routes, too. It deletes nothing, so that an
- * operator can take it back, or salvage its log.
+ * An operator *gives up* a broker group that is down, with `ledgermq cluster remove --force`. Such a group cannot store
+ * its own removal, so the others store it. Their routes leave out that group and its topics, even if it starts again.
+ * Their leaders then tell its leader, which stores the same and marks its group as removed. From then on the group
+ * refuses sends and is missing in its own routes, too. It deletes nothing, so that an operator can take it back, or
+ * salvage its log.
  */
 export class GivenUpService implements Deadline, Lifecycle {
   readonly #context: BrokerContext;
@@ -73,6 +74,7 @@ export class GivenUpService implements Deadline, Lifecycle {
     this.due();
   }
 
+  /** Tells each given-up broker group that runs again of its removal, until gossip shows that it has stored that. */
   due(): void {
     const { brokerName: own, givenUp } = this.#context.state;
     if (givenUp.has(own)) return;

@@ -11,22 +11,29 @@ interface Claim extends Ticket {
   readonly topic: TopicState;
   /** Of the topic's record. With the next one, another broker group may lend. */
   readonly version: number;
-  /** The group's last pop. */
+  /** The consumer group's last pop. It tells which jobs count as due, and whether the two sides take turns. */
   request: ServedRequest;
-  /** What the other broker groups use of the limit. */
+  /** What the other broker groups use of the limit: their running jobs, or ALL_IN_USE until the loan is granted. */
   elsewhere: number;
-  /** No job was due at the last beat, or since. */
+  /** No job was due at the last beat, or since. The claim ends when it is idle at two beats in a row. */
   isIdle: boolean;
   /** A pop has come since the grant. Without workers, turns would only fill the lender's log. */
   isUsed: boolean;
-  /** What is left of its turn. It passes with the lender's notes, so the turn does not end while the lender is down. */
+  /**
+   * What is left of the borrower's turn. Each `lend` note takes one beat from it, so the turn does not end while the
+   * lender is down.
+   */
   turnMs: number;
 }
 
-/** The leader's side of the shares that its broker group borrows (state.ts). */
+/**
+ * Borrows the limit of a job queue for a closed broker group that has due jobs (`state.ts` has the overview). It runs
+ * at the leader, where `jobs/controls/pop-gate.ts` calls claim() before such a job is delivered. Every LOAN_BEAT_MS, a
+ * *beat* repeats the requests to the lenders, and ends the claims that have no due jobs.
+ */
 export class Borrower implements Deadline, Lifecycle {
   readonly #parts: LoanParts;
-  /** By loanKey(). */
+  /** By loanKey(). A claim ends when it is idle, when its topic changes, or with the leadership. */
   readonly #claims = new Map<string, Claim>();
   #serial = 0;
   dueMs = 0;
@@ -60,7 +67,7 @@ export class Borrower implements Deadline, Lifecycle {
     return ALL_IN_USE;
   }
 
-  /** The new ticket ends any loan before it. */
+  /** Asks for a loan with a new ticket, which tells the lender that any earlier loan is over. */
   #ask(topic: TopicState, request: ServedRequest): void {
     const unanswered = { elsewhere: ALL_IN_USE, isIdle: false, isUsed: false, turnMs: TURN_MS };
     this.#claims.set(loanKey(topic.id, request.group), {
@@ -89,6 +96,9 @@ export class Borrower implements Deadline, Lifecycle {
     return { term: this.#parts.context.replica.role().term, serial: ++this.#serial };
   }
 
+  /**
+   * Tells the lender how many jobs run here, and whether a loan is wanted. Without a claim, a new ticket ends the loan.
+   */
   #report(topic: TopicState, group: string): void {
     const claim = this.#claimOf(topic, group);
     const { term, serial } = claim ?? this.#nextTicket();

@@ -7,23 +7,39 @@ import type { Deadline } from '../../requests/deadlines.ts';
 import { ALL_IN_USE, LOAN_BEAT_MS, type LoanParts, TURN_MS, takesTurns } from './parts.ts';
 import { compareTickets, type Loan, loanKey } from './state.ts';
 
-/** The lender's own use of a share between two loans. */
+/** The lender's own use of the limit between two loans, if the two sides take turns (takesTurns()). */
 interface Turn {
   /** The last pop that a loan has held back. */
   request: ServedRequest;
-  /** Monotonic. Infinity: the borrower's jobs leave no room yet; null: it is not the lender's turn. */
+  /**
+   * The monotonic time at which the turn ends. Infinity: the turn has not begun, because the borrower's running jobs
+   * leave no room yet. null: it is not the lender's turn.
+   */
   endMs: number | null;
 }
 
-/** The leader's side of the shares that its broker group lends (state.ts). */
+/**
+ * Lends this broker group's share of a job queue's limit to closed broker groups that have due jobs (`state.ts` has the
+ * overview). It runs at the leader: it answers `borrow` notes, logs the loans, and repeats each grant every
+ * LOAN_BEAT_MS. `jobs/controls/pop-gate.ts` asks it how much of the share is left for the pops here.
+ */
 export class Lender implements Deadline, Lifecycle {
   readonly #parts: LoanParts;
-  /** For a loan that is over: the jobs that still run at its borrower. */
+  /**
+   * For a loan whose borrower has stopped delivering: the jobs that still run there. A loan without an entry uses the
+   * whole share.
+   */
   readonly #running = new WeakMap<Loan, number>();
-  /** By loanKey(). One change at a time, or two borrowers could each wait for the other's loan to end. */
+  /**
+   * The loanKey() of each `loanSet` that is proposed and not applied yet. There is one at a time, or two borrowers
+   * could each wait for the other's loan to end.
+   */
   readonly #changing = new Set<string>();
   readonly #turns = new WeakMap<LimitShare, Turn>();
-  /** The shares whose last pop that a loan has held back had an order, or limits for keys. */
+  /**
+   * The shares for which the last pop that had to wait for a loan had an order, or limits for keys. Only the
+   * description of the consumer group needs this (waitsInOrder()).
+   */
   readonly #inOrder = new WeakSet<LimitShare>();
   dueMs = 0;
   slot = -1;
@@ -73,7 +89,10 @@ export class Lender implements Deadline, Lifecycle {
     deadlines.set(this, LOAN_BEAT_MS);
   }
 
-  /** If the ticket is not the borrower's any more, it answers with its present one. */
+  /**
+   * Tells the borrower that it has the loan, and how much of the limit the others still use. A borrower that has a
+   * later ticket by now answers with that ticket.
+   */
   #grant({ topicId, group, borrower: peer, term, serial }: Loan): void {
     const { context, notes } = this.#parts;
     const topic = context.state.topics.withId(topicId) as TopicState;
@@ -101,8 +120,8 @@ export class Lender implements Deadline, Lifecycle {
   }
 
   /**
-   * Whether this broker group keeps the limit although a borrower asks for it.
-   * @param isRenewal that one has just had its turn
+   * Whether this broker group keeps the limit for its own jobs although a borrower asks for it.
+   * @param isRenewal the borrower has just had its turn, so the lender's turn may begin
    */
   #hasTurn(topic: TopicState, group: string, isRenewal: boolean): boolean {
     const { clock, replica, state } = this.#parts.context;

@@ -13,6 +13,8 @@ export const LOAN_BEAT_MS = 200;
 export const TURN_MS = 2_000;
 
 /**
+ * Whether lender and borrower use the limit in turns of TURN_MS. Otherwise the borrower keeps it while it has due jobs.
+ *
  * With priorities or fairness, a newer job may be the more urgent one, so it must not wait for the borrower's whole
  * backlog. But with an order it must. And with limits for keys, neither side could start a job until the other's last
  * one had ended.
@@ -20,6 +22,7 @@ export const TURN_MS = 2_000;
 export const takesTurns = ({ priorities }: TopicState, request: ServedRequest): boolean =>
   !request.ordered && !isLimitedByKey(request) && (priorities > 0 || request.perKey !== undefined);
 
+/** What Lender and Borrower need of the broker. */
 export interface LoanParts {
   readonly context: BrokerContext;
   readonly commands: PendingCommands;

@@ -1,12 +1,18 @@
 /**
  * # Loans: one limit for a queue that has moved
  *
- * A limit is divided among the broker groups that take a topic's sends. A closed group can have due jobs at any later
- * time: its backlog, retries, timers. It then borrows the share of the first open group, which delivers nothing
- * meanwhile. Each side counts the jobs that still run at the other, so a long job does not stop the queue.
+ * A job queue's limit, such as its concurrency, is divided into *shares* among the broker groups that take the topic's
+ * sends. A closed group has no share, but can have due jobs at any later time: its backlog, retries, timers. It then
+ * borrows the share of the first open group, which delivers nothing meanwhile. Each side counts the jobs that still run
+ * at the other, so a long job does not stop the queue.
  *
  * Only the lender replicates a loan. The borrower names it by a *ticket*, and takes a later one whenever it stops
  * delivering, as each new leader does. So a later ticket proves that a loan is over, and a late grant has no effect.
+ *
+ * An example: `mail` has a concurrency of 10, and has moved from A to B. Retries become due in A, whose leader asks
+ * with ticket 1 (`borrower.ts`). B logs the loan and answers that 3 jobs still run there (`lender.ts`), so A may start
+ * 7. When A has no due jobs left, it reports 4 running jobs with ticket 2, and B may run 6. B deletes the loan when A
+ * reports 0.
  *
  * With priorities or fairness, the two can take turns (parts.ts). The borrower ends its turn by asking again with its
  * next ticket. A lender without due jobs grants that at once; any other first takes a turn of its own.
@@ -39,7 +45,10 @@ type PackedLoan = readonly [topicId: number, group: string, borrower: string, te
 
 export const lenderOf = ({ placement }: TopicState): string | undefined => openPlaces(placement)[0]?.brokerName;
 
-/** Whether the broker group has no share of its own. */
+/**
+ * Whether the broker group has no share of this limit, and so must borrow one. The shares belong to the first
+ * `limit.parts` open broker groups of the placement.
+ */
 export function borrows(brokerName: string, { placement }: TopicState, limit: GroupLimit | undefined): boolean {
   if (limit === undefined || limit.parts >= placement.length) return false;
   if (isUnbounded(limit) && isUnbounded(limit.perKey)) return false;
@@ -58,12 +67,18 @@ interface Tables extends StateContext {
   readonly controls: GroupControls;
 }
 
-/** The shares that this broker group has lent. The limits of the borrowers bound their number. */
+/**
+ * The shares that this broker group has lent. They are replicated, so that a new leader does not deliver beside a
+ * borrower. The limits of the borrowers bound their number.
+ */
 export class Loans implements StateTable, CommandHandler<typeof LOAN_COMMANDS> {
   readonly name = 'loans';
   readonly level = LevelOf.loans;
   readonly #tables: Tables;
-  /** By loanKey(). */
+  /**
+   * By loanKey(), one loan for each borrower. A loan goes when its borrower has stopped and runs no jobs, or when a
+   * change of the topic ends this broker group's lending to it.
+   */
   readonly #loans = new Map<string, readonly Loan[]>();
 
   constructor(tables: Tables) {

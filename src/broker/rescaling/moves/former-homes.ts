@@ -84,7 +84,10 @@ export class FormerHomes implements Lifecycle, Deadline {
     return placeOf(topic.placement, peer) !== undefined;
   }
 
-  /** Whether a job has ended, wherever it is. @throws LedgerError if that cannot be told now */
+  /**
+   * Whether a job has ended, here and in the former homes. Schedules ask this about their last job.
+   * @throws LedgerError if that cannot be told now
+   */
   async hasEnded(topic: TopicState, id: string, group: string, peers = this.peersOf(topic)): Promise<boolean> {
     for (const peer of isGroupName(group) ? peers : [])
       if ((await this.#ask(peer, { topic, group, subject: 'job', ids: [id] }))[0] !== null) return false;
@@ -92,7 +95,8 @@ export class FormerHomes implements Lifecycle, Deadline {
   }
 
   /**
-   * The messages of an intact batch whose keys are taken in another broker group.
+   * The messages of an intact batch whose deduplication keys are taken in another broker group.
+   * `sending/dedup/unique-sends.ts` logs the answer before the batch, so that apply drops those messages.
    * @throws LedgerError if that cannot be told now
    */
   async duplicatesIn(topic: TopicState, batch: Uint8Array, isRetry: boolean): Promise<Duplicate[]> {
@@ -111,6 +115,7 @@ export class FormerHomes implements Lifecycle, Deadline {
       for (const holders of answers) {
         for (const [i, { msgId }] of alike.entries()) {
           const holder = holders[i] ?? null;
+          // A key with a window that names a consumer group (`dedupUntilFinishedBy`) is free once its holder has ended.
           const isFree =
             holder === null ||
             (subject === 'window' && group !== '' && (await this.hasEnded(topic, holder, group, peers)));
@@ -204,6 +209,7 @@ export class FormerHomes implements Lifecycle, Deadline {
   }
 }
 
+/** The deduplication key of one new message, in the form in which other broker groups are asked about it. */
 interface AskedKey extends Pick<Question, 'subject' | 'group'> {
   readonly msgId: string;
   readonly digest: string;

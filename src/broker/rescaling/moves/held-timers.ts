@@ -33,7 +33,10 @@ const hasMoved = (batch: WaitingBatch, queues: KeyQueues, i: number): boolean =>
 const mustWait = (batch: WaitingBatch, queues: KeyQueues, i: number): boolean =>
   hasMoved(batch, queues, i) || batch.isSuccessor(queues, i);
 
-/** Whether the hold keeps a batch back. */
+/**
+ * Whether the hold makes any message of this batch wait. A batch that no parcel can take (see WaitingBatch.open()) is
+ * never held, because it would wait for ever.
+ */
 export function isHeld(batch: WaitingBatch, queues: KeyQueues, waits = mustWait): boolean {
   return batch.indexes().some((i) => waits(batch, queues, i)) && batch.open() !== null;
 }

@@ -9,7 +9,13 @@ import type { HasEnded } from '../../sending/schedules/overlaps.ts';
 import type { OlderKeys } from './older-keys.ts';
 import { isClosedIn, isVacated } from './remains.ts';
 
-/** What the ids of a question are: jobs, or the digests of keys of a kind. A datagram has the position in this list. */
+/**
+ * What a question asks about. A datagram has the index in this list.
+ * - `job`: the ids are those of jobs. Have the jobs ended?
+ * - `window`: the ids are digests of keys. Which message has taken the key for a window of time?
+ * - `finished`, `started`: which job has the key, for a send whose key lasts until its job has finished or started?
+ * - `delayed`: which job has the key and is still delayed?
+ */
 const SUBJECTS = ['job', 'window', 'finished', 'started', 'delayed'] as const;
 const NO_HOLDER = '0'.repeat(32);
 /** The waits for an answer, after each of which the question is sent again. */
@@ -41,7 +47,7 @@ export interface QuestionParts {
   readonly context: BrokerContext;
   readonly commands: PendingCommands;
   readonly leaderNotes: LeaderNotePort;
-  /** Looks only at this broker group. */
+  /** Whether a job has ended in this broker group. It asks no other one. */
   readonly hasEnded: HasEnded;
 }
 

@@ -28,6 +28,10 @@ export class KeyMoveService {
     this.#counts = counts;
   }
 
+  /**
+   * Answers `moveArm`, which the command sends before it seals the topic. A user who could not carry the delayed
+   * messages is refused now, while nothing has changed. A request without `version` only makes that check.
+   */
   async arm(session: Session, request: RequestBody<'moveArm'>): Promise<void> {
     const { state } = this.#context;
     const { version } = request;
@@ -62,6 +66,9 @@ export class KeyMoveService {
     };
   }
 
+  /**
+   * Answers `moveSettle`, with which the command asks to end the hold after its walks. Apply may still keep the hold.
+   */
   async settle(session: Session, request: RequestBody<'moveSettle'>): Promise<void> {
     const topic = this.#topicOf(request);
     // Schedules must still move, so the hold stays. A user who may read them moves them in the command's next round.
@@ -84,12 +91,17 @@ export class KeyMoveService {
     return keyMoves.holds.get(topic.id)?.releasedIndex ?? 0;
   }
 
+  /** The command reads the messages in one broker group and sends them to another, so its user needs Sub and Pub. */
   #checkMayCarry(session: Session, operation: 'moveArm' | 'moveSettle', { name }: TopicState): void {
     const refusal = this.#context.access.refusalOf(session, operation, [onTopic(name, 'Pub'), onTopic(name, 'Sub')]);
     const cause = `The change moves the delayed messages of ${name}, and its schedules with an ordering key`;
     if (refusal !== null) throw new LedgerError('NO_PERMISSION', `${refusal}. ${cause}`);
   }
 
+  /**
+   * Answers `moveKeyQueue`: the queue to which a dead letter is replayed, so that it joins the later messages of its
+   * ordering key.
+   */
   keyQueue(request: RequestBody<'moveKeyQueue'>): ResponseBody<'moveKeyQueue'> {
     const { state } = this.#context;
     const topic = this.#topicOf(request);

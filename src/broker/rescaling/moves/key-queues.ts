@@ -31,6 +31,10 @@ export class KeyQueues {
   readonly heldSinceMs: number;
   readonly #brokerName: string;
   readonly #hasPriorities: boolean;
+  /**
+   * The topic's queues in the present layout, in each former one, and in those former ones that the changes under the
+   * present hold have replaced.
+   */
   readonly #present: readonly MessageQueue[];
   readonly #former: readonly (readonly MessageQueue[])[];
   readonly #unsettled: readonly (readonly MessageQueue[])[];

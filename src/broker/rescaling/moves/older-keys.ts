@@ -13,9 +13,12 @@ const PAUSE_MS = 5_000;
  */
 interface Watch {
   readonly version: number;
-  /** The last log times at which keys of each kind become free. */
+  /**
+   * The log times at which the last key with a window and the last job key end, of the keys that existed at the first
+   * check. null until that check.
+   */
   ends: { readonly windowsMs: number; readonly jobsMs: number } | null;
-  /** Monotonic. */
+  /** The monotonic time before which the topic is not checked again. */
   nextLookMs: number;
 }
 
@@ -35,6 +38,7 @@ export class OlderKeys {
     this.#context = context;
   }
 
+  /** `holder-questions.ts` calls this when another leader asks whether this broker group is still a former home. */
   haveEnded(topic: TopicState): boolean {
     const { clock, replica, state } = this.#context;
     const known = this.#watches.get(topic);

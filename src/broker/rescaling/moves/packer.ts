@@ -22,12 +22,16 @@ const PARCEL_BYTES = 512 * 1024;
 const MAX_TIMERS = 32_768;
 const TIMERS_PER_READ = 256;
 
-/** Reads the delayed jobs for one parcel. It changes nothing: apply decides which of them leave. */
+/**
+ * Reads the delayed jobs for one parcel. `service.ts` makes a Packer for each request of a walk, and proposes the
+ * result as `parcelPack`. The Packer changes no state: apply decides which of the jobs leave.
+ */
 export class Packer {
   /** In the order of their due times (`walks.ts`). */
   readonly jobs: LeavingJob[] = [];
+  /** For each of `jobs`, the reference that says in the log that the job has left this broker group. */
   readonly references: DeliveryReference[] = [];
-  /** Whether it also takes the successors (`held-timers.ts`). */
+  /** Whether this is the last walk under a hold, whose parcels also take the successors (`held-timers.ts`). */
   readonly isRelease: boolean;
   readonly #context: BrokerContext;
   readonly #waiting: WaitingReferences;
@@ -58,6 +62,7 @@ export class Packer {
   }
 
   /**
+   * Finds the walk's next timers, and fills `jobs` and `references` with their messages.
    * @returns false if no timer remains after those of this parcel
    * @throws LedgerError TOO_MANY if a held message cannot leave now
    */
@@ -131,11 +136,16 @@ export class Packer {
     return false;
   }
 
+  /** The indexes of the batch's messages that belong into a parcel of this walk. */
   #leavingOf(timer: PendingTimer, batch: WaitingBatch): number[] {
     const wasHeld = this.#wasHeld(timer, batch);
     return batch.indexes().filter((i) => this.#isForAddressee(batch, i, wasHeld));
   }
 
+  /**
+   * The due time with which a timer's messages travel. A time of day that the sender has named comes first. A
+   * postponement by the hold does not count, or it would make the messages late.
+   */
   #dueMsOf(timer: PendingTimer, batch: WaitingBatch): number {
     return timeOfDayOf(batch.bytes) || (this.#wasHeld(timer, batch) ? batch.askedDueMs : timer.dueMs);
   }
@@ -188,6 +198,8 @@ export class Packer {
   #isForAddressee(batch: WaitingBatch, i: number, wasHeld: boolean): boolean {
     const { brokerName } = this.#context.state;
     const { to, purpose } = this.#request;
+    // Without a purpose, a whole job queue moves. At the removal of this broker group, all messages leave except those
+    // whose keys belong to a third one. Otherwise only the messages leave whose keys have moved.
     if (purpose === undefined) return true;
 
     if (purpose === 'removal') {

@@ -1,4 +1,8 @@
-/** What a broker group still has of a job queue that has moved away. */
+/**
+ * Tells what a broker group still has of a topic after a move: unfinished jobs, deduplication keys, a parcel or a hold.
+ * Other leaders ask for that before they stop asking about keys, lookups and removals must not overlook a job in a
+ * parcel, and `cluster check` reports a move that was interrupted.
+ */
 import { LedgerError } from '../../../protocol/errors.ts';
 import { formatMessageId, type MessageId } from '../../../protocol/message-id.ts';
 import { openPlaces } from '../../../protocol/open-places.ts';
@@ -82,6 +86,7 @@ function resumeCommand(state: BrokerStateMachine, topic: TopicState): string {
   return `ledgermq topic move ${topic.name} --to ${home}`;
 }
 
+/** The remedy that errors and log events name when delayed messages wait for a move. */
 export const resumeText = (state: BrokerStateMachine, topic: TopicState): string =>
   `if its move was interrupted, repeat that command, or run \`${resumeCommand(state, topic)}\``;
 

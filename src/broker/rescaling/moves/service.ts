@@ -44,6 +44,7 @@ interface Parts {
   refusesSends(): boolean;
 }
 
+/** How far a walk has come: the cursor for its next request, or at its end the number of jobs that could not leave. */
 type Walked = Omit<ResponseBody<'moveJobsOut'>, 'parcel'>;
 
 /**
@@ -108,6 +109,7 @@ export class MoveService {
     };
   }
 
+  /** Answers `moveExpect` (step 1): records the topic's other broker groups, or only `from`, as former homes. */
   async expect(request: RequestBody<'moveExpect'>): Promise<void> {
     const { commands, context } = this.#parts;
     const { id: topicId, placement } = this.#topicOf(request);
@@ -118,6 +120,10 @@ export class MoveService {
     await commands.commit({ type: 'formerHomesAdd', topicId, brokerNames, isLenient: false });
   }
 
+  /**
+   * Answers `moveJobsOut` (steps 3 and 5): forgets the parcel that the receiver has stored, and returns the next one.
+   * An unconfirmed parcel is returned again.
+   */
   async jobsOut(request: RequestBody<'moveJobsOut'>): Promise<ReadyAnswer<'moveJobsOut'>> {
     const { commands, context } = this.#parts;
     const { parcels } = context.state.moves;
@@ -177,7 +183,11 @@ export class MoveService {
     return hasMore ? { left: 0, next: this.#walks.pause(topic.id, request, walk) } : { left: walk.left };
   }
 
-  /** @param raw valid only until the first wait */
+  /**
+   * Answers `moveJobsIn` (step 4): stores each job of a parcel once. A request without jobs only asks whether this
+   * broker group would take a parcel.
+   * @param raw the batches of the jobs; valid only until the first wait
+   */
   async jobsIn(session: Session, request: RequestBody<'moveJobsIn'>, raw: Uint8Array): Promise<void> {
     const { commands, context } = this.#parts;
     const { from, number } = request;
@@ -272,6 +282,10 @@ export class MoveService {
     }
   }
 
+  /**
+   * Answers `moveKeysOut`: frees the keys with a window that the new broker group has adopted, and returns further
+   * ones. So each key is always in at least one of the two groups.
+   */
   async keysOut(request: RequestBody<'moveKeysOut'>): Promise<ResponseBody<'moveKeysOut'>> {
     const { commands, context } = this.#parts;
     const topic = this.#topicOf(request);

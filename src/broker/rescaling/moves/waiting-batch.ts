@@ -16,7 +16,10 @@ import { hasMoveMark, isMovedJob } from './state/moved-batch.ts';
 /** A larger batch is read by itself. */
 const READ_BYTES = 512 * 1024;
 
-/** The delayed messages of one timer, as the log has them. */
+/**
+ * The delayed messages of one timer, as the log has them. It tells the hold (`held-timers.ts`) and the packing of
+ * parcels (`packer.ts`) which of these messages belong in another queue since their topic has changed.
+ */
 export class WaitingBatch {
   readonly reference: DeliveryReference;
   readonly bytes: Uint8Array;

@@ -30,7 +30,9 @@ const compare = (a: LeavingTimer, b: LeavingTimer): number =>
 
 /** The first timers whose messages are for one addressee. */
 export class Walk {
+  /** How far the scan has read each list of timers. */
   readonly offsets: ReadOffsets = new Map();
+  /** The timers that are found and have not left yet. sort() puts them in the order in which parcels take them. */
   timers: LeavingTimer[] = [];
   /** The number of jobs that belong into a parcel, but cannot leave. */
   left = 0;
@@ -69,6 +71,7 @@ export class Walk {
 }
 
 interface PausedWalk extends Deadline {
+  /** What the walk is for (subjectOf()). A request with the right cursor and another subject begins a new walk. */
   readonly subject: string;
   readonly walk: Walk;
 }

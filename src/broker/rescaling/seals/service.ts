@@ -14,6 +14,7 @@ import { change } from '../../requests/proposals/changes.ts';
 import type { PendingCommands } from '../../requests/proposals/pending-commands.ts';
 import type { HalfMessage } from '../../sending/transactions/state/half-messages.ts';
 
+/** How often the leader looks for sealed topics that it must reopen. */
 const CHECK_MS = 500;
 /**
  * How long a seal waits for open transactions. The decider waits first and then the other broker groups, and both waits
@@ -60,12 +61,19 @@ export class SealService implements Deadline, Lifecycle {
   dueMs = 0;
   slot = -1;
 
+  /**
+   * @param unversionedSenders names the connected producers whose batches have no route version, so that a seal cannot
+   * stop them
+   */
   constructor(context: BrokerContext, commands: PendingCommands, unversionedSenders: (topicId: number) => string[]) {
     this.#context = context;
     this.#commands = commands;
     this.#unversionedSenders = unversionedSenders;
   }
 
+  /**
+   * Answers `topicSeal` (step 1). The answer names the producers whose messages may lose their order, for the operator.
+   */
   seal({ topic, topicId: incarnation, version, purpose }: RequestBody<'topicSeal'>): Answer<'topicSeal'> {
     const seal = { type: 'topicSeal', name: topic, incarnation, version, purpose, isLenient: false } as const;
     return change({

@@ -61,16 +61,23 @@ interface Wait {
 
 /**
  * Lets a consumer group pass a seal when it has finished all messages before it, here and in the other broker groups.
+ * These are steps 3 and 4 of the overview in `service.ts`.
+ *
+ * While seals exist, the leader checks every waiting group each CHECK_MS. It exchanges two kinds of leader notes with
+ * the other broker groups: `finished`, and `stragglers` with the keys that are still unfinished. What it learns is not
+ * replicated, so a new leader asks again.
  */
 export class SealWaits implements Deadline, Lifecycle {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
   readonly #notes: LeaderNotePort;
   readonly #wakePulls: (group: string) => void;
+  /** By seal and consumer group. The entries go with their seal, or with the leadership. */
   #waits = new WeakMap<Seal, Map<string, Wait>>();
   /** The members whose heartbeats say that they handle a queue's messages side by side, and so need no order. */
   readonly #unordered = new WeakSet<MemberState>();
   #isChecking = false;
+  /** How many further leader notes the present check may send. */
   #notesLeft = 0;
   dueMs = 0;
   slot = -1;
@@ -121,6 +128,7 @@ export class SealWaits implements Deadline, Lifecycle {
     this.afterApply();
   }
 
+  /** If the group has finished here, passes the seal, or asks the broker groups that have not reported their finish. */
   #check(seal: Seal, group: string): void {
     const { clock, state } = this.#context;
     const topic = state.topics.withId(seal.topicId);
@@ -147,7 +155,10 @@ export class SealWaits implements Deadline, Lifecycle {
     return seals.some(({ isOpen }) => isOpen) ? tokenAt(this.#context.replica.logTimeMs()) : KEEP_TOKENS;
   }
 
-  /** The fencing token with which a consumer group goes on, given the highest one that the broker groups have named. */
+  /**
+   * The fencing token with which a consumer group goes on, given the highest one that the broker groups have named. A
+   * closed broker group keeps its tokens, for the reason at #earlyToken().
+   */
   #tokenAbove(named: number, seal: Seal): number {
     return seal.isOpen ? named : KEEP_TOKENS;
   }
@@ -254,6 +265,7 @@ export class SealWaits implements Deadline, Lifecycle {
 
     const isFinished = 'wantsAnswer' in note;
     const seal = state.seals.of(topic.id).find((each) => each.version === version && each.waiting.has(group));
+    // The peer waits for this broker group. If the consumer group has finished here, or has no such seal, say so.
     if ((!isFinished || note.wantsAnswer === 1) && (seal === undefined || this.#isFinishedHere(topic, seal, group)))
       this.#tell({ peer, topic: topic.name, group, version, wantsAnswer: 0 });
     if (seal === undefined) return;
@@ -279,6 +291,7 @@ export class SealWaits implements Deadline, Lifecycle {
     });
   }
 
+  /** Notes that a member needs no order, if its heartbeat says so (see #checkUnordered()). */
   heartbeat({ group, member, isUnordered }: GroupHeartbeatRequest): void {
     const found = isUnordered === true ? this.#context.state.groups.named(group)?.members.get(member) : undefined;
     if (found !== undefined) this.#unordered.add(found);
@@ -296,6 +309,9 @@ export class SealWaits implements Deadline, Lifecycle {
       this.#pass(topic, seal, group, KEEP_TOKENS);
   }
 
+  /**
+   * Answers `ledgermq group end-wait`: the group passes all its seals here at once, and its keys may lose their order.
+   */
   end({ group }: RequestBody<'groupEndWait'>): Answer<'groupEndWait'> {
     const { state } = this.#context;
     if (state.groups.named(group) === undefined)

@@ -7,7 +7,8 @@ export type LeavingJob = readonly [level: number, dueMs: number, timerPosition: 
 export const MOVE_COMMANDS = {
   /**
    * Ends the timers of these jobs, as far as they still wait, and keeps the jobs as the topic's parcel. The entry has a
-   * reference for each job. From feature level 14 on, a job is left out if an earlier one of its ordering key is.
+   * reference for each job. From feature level 14 on, a job is left out if an earlier one of its ordering key is. The
+   * parcel's number is higher than `above`, the last one that the receiver `to` has seen.
    */
   parcelPack: command(
     241,
@@ -30,7 +31,7 @@ export const MOVE_COMMANDS = {
     brokerNames: field<readonly string[]>(),
     isLenient: flag,
   }),
-  /** It has no effect if the group was added again after `sinceMs`. */
+  /** This former home is not asked any more. It has no effect if the broker group was added again after `sinceMs`. */
   formerHomeDrop: command(245, LevelOf.queueMoves, { topicId: number, brokerName: text, sinceMs: number }),
   /** Until the next such command, these messages are duplicates of messages in another broker group. */
   duplicatesSet: command(246, LevelOf.queueMoves, {

@@ -9,7 +9,7 @@ import type { CommandOf } from '../../../state/commands.ts';
 import { type CommandHandler, type CommandResult, resultOf, type StateTable } from '../../../state/state-table.ts';
 import type { KEY_MOVE_COMMANDS } from './commands.ts';
 
-/** The places of a topic that took sends. They give each key its queue. */
+/** The broker groups that take a topic's sends, with their numbers of queues. They give each key its queue. */
 export type Layout = readonly TopicShare[];
 type PackedLayout = readonly (readonly [brokerName: string, queues: number])[];
 
@@ -81,7 +81,10 @@ export class KeyMoves implements StateTable, CommandHandler<typeof KEY_MOVE_COMM
   readonly name = 'keyMoves';
   readonly level = LevelOf.keyMoves;
   readonly holds = new Map<number, Hold>();
-  /** Of any topic. */
+  /**
+   * The end of the last hold, of any topic. Apply refuses a postponement that was decided before it
+   * (`sending/delay/state/timers.ts`).
+   */
   lastSettle = NO_SETTLE;
   readonly #tables: Tables;
   /** The layout of each armed topic. `keyMoveArm` adds an entry, and the topic's next record removes it. */
@@ -126,6 +129,7 @@ export class KeyMoves implements StateTable, CommandHandler<typeof KEY_MOVE_COMM
     return null;
   }
 
+  /** Starts or renews the topic's hold. @param newChanges 1 if a change of the topic is the reason; 0 if a parcel is */
   #hold(topicId: number, newChanges: number): void {
     const { appliedIndex: index, endPosition, logTimeMs: sinceMs } = this.#tables;
     const { position = endPosition, changes = 0, postponedIndex = 0 } = this.holds.get(topicId) ?? {};

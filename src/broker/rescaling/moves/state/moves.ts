@@ -113,6 +113,7 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
     }
   }
 
+  /** The highest number of a parcel that was announced here for the topic; 0 if there was none. */
   lastArrival(topicId: number): number {
     return Math.max(0, ...this.#arrivalsOf(topicId).map(({ number }) => number));
   }

@@ -6,6 +6,10 @@ import { command, field, flag, number, text } from '../../../state/command.ts';
 export const KEEP_TOKENS = 0;
 
 export const SEAL_COMMANDS = {
+  /**
+   * Until its next record, the topic refuses batches whose queue a key has chosen. `incarnation` and `version` are
+   * those of the present record, so that a command with outdated knowledge is refused.
+   */
   topicSeal: command(223, LevelOf.seals, {
     name: text,
     incarnation: number,

@@ -1,4 +1,8 @@
-/** A Bloom filter of the hashes of ordering keys, small enough for a datagram. `|` unites two filters. */
+/**
+ * A Bloom filter of the hashes of ordering keys, small enough for a datagram. With it, leaders tell each other which
+ * keys have unfinished messages before a seal (`../waits.ts`). A false match only makes a key wait longer. `|` unites
+ * two filters.
+ */
 export type KeyFilter = bigint;
 
 const BITS = 6_144;
@@ -18,7 +22,7 @@ export function filterOf(hashes: readonly number[]): KeyFilter {
 export const mayHave = (filter: KeyFilter, hash: number): boolean =>
   MULTIPLIERS.every((each) => (filter & bitOf(hash, each)) !== 0n);
 
-/** As the ids of a leader's note. */
+/** Encodes a filter for a leader note, whose only list has ids of 32 hexadecimal digits. */
 export function idsOfFilter(filter: KeyFilter): string[] {
   const digits = filter.toString(16).padStart(BITS / 4, '0');
   return digits.match(/.{32}/g) ?? [];

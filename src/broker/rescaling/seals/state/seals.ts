@@ -17,16 +17,18 @@ import type { KeyFilter } from './key-filter.ts';
 /** A topic between `topicSeal` and its next record. `version` and `layout` are those of the present record. */
 type Sealing = readonly [version: number, layout: string, purpose: SealPurpose, sinceMs: number, isLenient: boolean];
 /**
- * The last sealed change of a topic. `closedBy` is the purpose of the one that has closed it in this broker group.
- * `strictlyClosed` are the broker groups that have been closed since a change that was not lenient. Only snapshots
- * need them.
+ * The last change that has moved a topic's keys under a seal.
+ * - `sealedVersion`: the version of the record before it. Batches that were placed by it, or an older one, are refused.
+ * - `closedBy`: the purpose of the change that has closed the topic in this broker group; null while it is open here.
+ * - `strictlyClosed`: the broker groups that have been closed since a change that was not lenient. Only snapshots need
+ *   this list.
  */
 type Change = readonly [sealedVersion: number, closedBy: SealPurpose | null, strictlyClosed: readonly string[]];
 
 /** Where the messages of a former placement end. It exists until all consumer groups of that time have passed it. */
 export interface Seal {
   readonly topicId: number;
-  /** Of the last record with that placement. */
+  /** The version of the topic's last record with that placement. It names the seal in commands and leader notes. */
   readonly version: number;
   readonly purpose: SealPurpose;
   /**
@@ -80,13 +82,19 @@ interface Tables extends StateContext {
   readonly tokens: Tokens;
 }
 
-/** Broadcasting members have no common offsets, which could tell when they have finished. */
+/**
+ * Whether the group has an offset in the topic, and so waits at its seals. A broadcasting group never does: its members
+ * have no common offsets, which could tell when they have finished.
+ */
 export const consumes = ({ offsets, plan }: GroupState, { id, queues }: TopicState): boolean =>
   plan.strategy !== 'broadcasting' &&
   offsets.size > 0 &&
   queues.some(({ queueId }) => offsets.has(queueKey(id, queueId)));
 
-/** Readers that neither own nor lock a queue have no order and no fencing tokens. */
+/**
+ * Whether only one member reads the queue at a time. Readers that neither own nor lock a queue have no order and no
+ * fencing tokens, so a seal need not stop them.
+ */
 function hasSoleReader(group: GroupState | undefined, { topic, queueId }: QueueState): boolean {
   if (group === undefined || group.members.size === 0) return false;
   return !isSelfAssigned(group) || group.locks?.has(queueKey(topic.id, queueId)) === true;
@@ -97,9 +105,11 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
   readonly name = 'seals';
   readonly level = LevelOf.seals;
   readonly #tables: Tables;
+  /** The topics that are sealed now. `topicSeal` adds an entry, and the topic's next record removes it. */
   readonly #sealing = new Map<number, Sealing>();
+  /** An entry stays as long as its topic, because a producer may come back with an old route at any time. */
   readonly #changes = new Map<number, Change>();
-  /** Oldest first. */
+  /** The seals at which a consumer group still waits, oldest first. */
   readonly #seals = new Map<number, readonly Seal[]>();
 
   constructor(tables: Tables) {
@@ -110,7 +120,10 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     return this.#sealing.size + this.#seals.size === 0;
   }
 
-  /** Keys may have newer messages in another broker group while their older ones are still here. */
+  /**
+   * Whether keys may have newer messages in another broker group while their older ones are still here. A new leader
+   * then does not raise its fencing tokens by the clock, or the older messages would get the higher tokens.
+   */
   get sharesKeys(): boolean {
     return this.#sealing.size > 0 || this.all().some(({ peers }) => peers.length > 0);
   }
@@ -131,7 +144,10 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     return this.#changes.get(topicId)?.[1] ?? null;
   }
 
-  /** For a batch whose queue was chosen by a key, in the route of this version. ROUTE_CHANGED is final. */
+  /**
+   * Why a batch is refused whose queue was chosen by a key, in the route of this version; null if it is not. After
+   * QUEUES_CLOSED, the producer repeats the batch. ROUTE_CHANGED is final: the producer must choose the queue again.
+   */
   refusal({ id }: TopicState, routeVersion: number): 'QUEUES_CLOSED' | 'ROUTE_CHANGED' | null {
     if (routeVersion <= (this.#changes.get(id)?.[0] ?? 0)) return 'ROUTE_CHANGED';
     return this.#sealing.has(id) ? 'QUEUES_CLOSED' : null;
@@ -155,6 +171,7 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     return resultOf(null);
   }
 
+  /** Below this feature level, only consumer groups with order by key wait at a lenient seal. */
   get #stopsAllGroups(): boolean {
     return this.#tables.featureLevel >= LevelOf.lenientWaits;
   }
