@@ -1,7 +1,6 @@
 /*
  * Feeds the metrics of how long jobs wait in their queue, and how long their handlers take. The pop service calls these
- * functions. Each delivery or range of acknowledgements costs one observation in a histogram, whatever
- * its size.
+ * functions. Each delivery or range of acknowledgements costs one observation in a histogram, whatever its size.
  */
 
 import type { BrokerContext } from '../../context.ts';
