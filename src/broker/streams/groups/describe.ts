@@ -1,3 +1,7 @@
+/**
+ * Computes the descriptions of topics and consumer groups, and the lag of a group, for operators and for metrics. A
+ * group may have 100,000 queues, so the long computations are tasks that run in steps.
+ */
 import { sortedInSteps } from '../../../base/sorted.ts';
 import { type Budget, mapInSteps, type Task } from '../../../base/task.ts';
 import type { GroupDescription, GroupQueue } from '../../../protocol/operations/groups.ts';

@@ -17,8 +17,8 @@ import { doneFrom, groupDescription, groupLag } from './describe.ts';
 import { type GroupState, isBroadcasting } from './state/groups.ts';
 
 /**
- * Cost limit of one part of a list, in queues whose lag is added up. Encoding a consumer group costs as much as
- * GROUP_COST queues.
+ * The cost limit of one page of the list of groups, in queues whose lag is added up. Encoding a consumer group costs as
+ * much as GROUP_COST queues.
  */
 const PART_LAGS = 8_000;
 const GROUP_COST = 8;
@@ -32,6 +32,7 @@ const MAX_ROWS_OF_SMALL_DESCRIPTION = 32;
 
 type LagPlace = NonNullable<RequestBody<'groupLag'>['place']>;
 
+/** An answer leaves out 0 waiting retries. null says that they are still being counted. */
 const retryingField = (retrying: number | null): { readonly retrying?: number | null } =>
   retrying === 0 ? {} : { retrying };
 
@@ -130,7 +131,10 @@ export class GroupAdminService {
     return rows <= MAX_ROWS_OF_SMALL_DESCRIPTION ? atOnce(describe(NO_LIMIT)) : inSteps(describe);
   }
 
-  /** Unknown names are not counted, or a client could create series of metrics without limit. */
+  /**
+   * A consumer reports the messages that it has passed over because they had expired. The leader only counts them, for
+   * operators. Unknown names are not counted, or a client could create series of metrics without limit.
+   */
   countExpired({ group: name, topic, messages, isSkipped }: RequestBody<'groupExpired'>): Answer<'groupExpired'> {
     const { state, metrics, observations } = this.#context;
     const group = state.groups.named(name);
@@ -140,7 +144,7 @@ export class GroupAdminService {
       observations.expired.set(group, Math.min(sum, Number.MAX_SAFE_INTEGER));
       metrics.messagesExpired(topic, name, messages);
       noteExpired(this.#context, name, topicId, messages);
-      // Plain acknowledgements and commits would count them as finished.
+      // Unless they were reported as skipped, the acknowledgement or commit of these messages counts them as finished.
       if (isSkipped !== true) notePassedOver(this.#context, name, topicId, messages);
     }
     return {};
@@ -151,6 +155,7 @@ export class GroupAdminService {
     return this.#retryCounts.whenCounted<ReadyAnswer<'groupLag'>>(() => this.#lag(request), request.group);
   }
 
+  /** Counts the messages of one queue, from an offset on, that the group has finished or that were removed. */
   #doneFromPlace({ group, topic }: RequestBody<'groupLag'>, { queueId, offset }: LagPlace): Answer<'groupLag'> {
     const { state, replica } = this.#context;
     const queue = state.topics.named(topic)?.queues[queueId];
@@ -163,7 +168,8 @@ export class GroupAdminService {
     const read = async (): Promise<ReadyAnswer<'groupLag'>> => {
       const before = this.#retryCounts.of(name, topic);
       const lag = await groupLagOf(this.#existing(name), topic, state, replica.logTimeMs(), scheduler);
-      // Messages move between the timers and the queues meanwhile, and the group must not seem to be done.
+      // Retries move between the timers and the queues while the lag is read. So they are counted before and after, or
+      // a group with work left could seem to be done.
       return inSteps({ ...lag, ...retryingField(before === 0 ? this.#retryCounts.of(name, topic) : before) });
     };
     const { offsets, owned } = this.#existing(name);

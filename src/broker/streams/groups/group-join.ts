@@ -17,6 +17,7 @@ function byText(a: string, b: string): number {
 
 const sortedSet = (texts: readonly string[]): string[] => [...new Set(texts)].sort();
 
+/** Whether a gateway joins for one of RocketMQ's classic clients. Such a member gets no queues from the broker. */
 const isOfClient = ({ strategy, address }: GroupJoinRequest): boolean =>
   strategy === 'byClients' || (strategy === 'broadcasting' && address !== undefined);
 
@@ -57,7 +58,10 @@ export function joinRefusal(request: GroupJoinRequest): LedgerError | null {
   return null;
 }
 
-/** Makes the log command for a join. Lists are sorted, so that equal lists of two members compare as equal. */
+/**
+ * Makes the log command for a join. A join that needs no newer field uses the oldest command, which every feature level
+ * can apply. Lists are sorted, so that equal lists of two members compare as equal.
+ */
 export function joinCommand(request: GroupJoinRequest, session: Session, sessionTimeoutMs: number): Join {
   const { group, member, strategy, queues = [], brokerZones = [], machineRooms = [], retries = false } = request;
   // Queues do not move between broadcasting members, so each may have its own filters.

@@ -20,7 +20,10 @@ const NEXT_MS_PER_GROUP = 20;
 
 const DLQ_PREFIX_CHARACTERS = dlqTopicOf('').length;
 
-/** Deletes consumer groups on request, and expires those that were idle for too long (leader only). */
+/**
+ * Deletes consumer groups: for `ledgermq group delete`, and when they have been idle for `groupIdleHours`. The leader
+ * searches for idle groups regularly, and expires them in small entries. `state/group-commands.ts` has the conditions.
+ */
 export class GroupRemoval implements Deadline, Lifecycle {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;

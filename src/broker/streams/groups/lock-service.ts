@@ -16,14 +16,16 @@ const CHECK_MS = 1_000;
 const NO_TOPIC = 0;
 
 /**
- * Proposes the changes of queue locks (state/queue-locks.ts). The leader notes when it had applied which entry, by its
- * monotonic clock, and expires the locks whose entries are older than LOCK_MS. A new leader has no notes, so it grants
- * every lock the full time.
+ * Grants, renews and ends the queue locks of RocketMQ's orderly consumers (state/queue-locks.ts), at the leader.
+ *
+ * While locks exist, the leader records each second which entry it has applied, with the time of its monotonic clock.
+ * It expires the locks whose entries are older than LOCK_MS. A new leader has no such records, so it grants every lock
+ * the full time.
  */
 export class LockService implements Deadline, Lifecycle {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
-  /** Oldest first. */
+  /** The records of the last LOCK_MS, oldest first. */
   #applied: { readonly index: number; readonly atMs: number }[] = [];
   dueMs = 0;
   slot = -1;

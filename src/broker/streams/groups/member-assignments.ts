@@ -21,10 +21,17 @@ export interface CapturedAssignment {
   readonly build: (budget: Budget) => Task<Assignment>;
 }
 
-/** Reads the assignments of single members from the state. The numbers are copied at once, and a task does the rest. */
+/**
+ * Tells a member of a consumer group which queues it owns: its *assignment*, for the answer to a join or heartbeat, or
+ * for a push (`service.ts`). The queues and epochs are copied from the state at once, so that they belong to one
+ * moment. A task then builds the answer in steps.
+ */
 export class MemberAssignments {
   readonly #state: BrokerStateMachine;
-  /** After a failover all members join again. Each of 1,000 would otherwise cost a pass over 100,000 queues. */
+  /**
+   * The queues of large groups by owner, valid for one epoch. After a failover all members join again, and each of
+   * 1,000 would otherwise cost a pass over 100,000 queues.
+   */
   readonly #remembered = new WeakMap<GroupState, { readonly epoch: number; readonly byOwner: ByOwner }>();
 
   constructor(state: BrokerStateMachine) {
@@ -42,7 +49,7 @@ export class MemberAssignments {
     if (group.epoch === epoch) this.#remembered.set(group, { epoch, byOwner });
   }
 
-  /** Whether the assignment may take several turns, and so needs capacity in its session. */
+  /** Whether building the assignment may take several turns. It may then begin only if `Session.hasCapacity`. */
   isLarge(group: GroupState, member: string): boolean {
     return group.owned.size > MAX_QUEUES_OF_SMALL && this.#queuesOf(group, member).length > MAX_QUEUES_OF_SMALL;
   }

@@ -9,14 +9,17 @@ interface Member {
 const keyOf = ({ group, member }: Member): string => `${group} ${member}`;
 
 /**
- * Keeps a member's requests in their order. A send-back reads the log before it is proposed, and a join may have to
- * wait. A leave or a release that overtook the former would have it refused, and a leave that overtook the latter would
- * keep the member in its group.
+ * Keeps the requests of one group member in their order, although some must wait before they are proposed. A send-back
+ * first reads the log: a leave or a release that overtook it would have it refused. A join may wait, too: a leave that
+ * overtook it would come too early, and the member would stay in its group.
  */
 export class MemberOrder {
+  /**
+   * By group and member: a promise for each request that later ones must wait for. An entry goes with its last request.
+   */
   readonly #running = new Map<string, Set<Promise<void>>>();
 
-  /** Makes the member's later calls of after() wait. @returns ends that; safe to repeat */
+  /** Registers a request for which the member's later calls of after() wait. @returns ends it; safe to repeat */
   begin(member: Member): () => void {
     const key = keyOf(member);
     const running = this.#running.get(key) ?? new Set();
@@ -30,13 +33,13 @@ export class MemberOrder {
   }
 
   /**
-   * Calls `step` when the member's present holds have ended; at once if there are none. The step holds the member until
-   * it calls `done`.
+   * Calls `step` when the member's earlier requests have ended; at once if there are none. Later requests wait until
+   * the step calls `done`.
    */
   after(member: Member, { session, requestId }: Omit<Asking, 'key'>, step: (done: () => void) => void): void {
     const running = this.#running.get(keyOf(member));
     const earlier = [...(running ?? [])];
-    // The step's own hold outlasts these, so later requests need to wait only for that one.
+    // This step ends after the earlier requests, so later ones need to wait only for the step.
     running?.clear();
     const done = this.begin(member);
 

@@ -8,8 +8,9 @@ import type { Session } from '../../requests/session.ts';
 import { isBroadcasting, isSelfAssigned } from './state/groups.ts';
 
 /**
- * Asks the owner of a queue to give up one message. The leader does not remember the request: the operator's client
- * repeats it until the owner has committed (src/client/admin/skip-message.ts has the overview).
+ * Answers `ledgermq group skip --offset`: asks the owner of a stream's queue to give up the message at which it is
+ * stuck. The leader does not remember the request: the operator's client repeats it until the owner has committed
+ * (src/client/admin/skip-message.ts has the overview).
  */
 export function askOwnerToSkip(
   context: BrokerContext,

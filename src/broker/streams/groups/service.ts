@@ -65,7 +65,10 @@ class Membership implements Deadline {
   boundByJoin = 0;
   /** Epoch of the last assignment that was sent to the member. */
   notifiedEpoch = 0;
-  /** The session that may still have this assignment in its buffer; null: it has drained since. */
+  /**
+   * The connection over which that assignment was sent, while it may still be in its buffer; null once the buffer has
+   * drained. A heartbeat with an older epoch then does not mean that the assignment was lost.
+   */
   notifiedOver: Session | null = null;
   dueMs = 0;
   slot = -1;
@@ -95,9 +98,11 @@ class Membership implements Deadline {
 }
 
 /**
- * Sessions of consumer group members, in the leader's memory. The log records the members; this class tracks their
- * heartbeats, and proposes to remove members that stopped sending them. A new leader grants every member one full
- * session timeout.
+ * Serves the members of a stream's consumer group at the leader: joins, heartbeats, releases of queues, and leaves. It
+ * pushes each member its assignment whenever that changes. `state/groups.ts` decides who owns which queue.
+ *
+ * The log records the members. Their sessions are only in the leader's memory: this class tracks their heartbeats, and
+ * proposes to remove members that stopped sending them. A new leader grants every member one full session timeout.
  *
  * A member that sends heartbeats keeps each queue until it releases it, however long that takes. Its handlers may still
  * run, and a new owner would repeat their messages beside them.
@@ -111,11 +116,13 @@ export class GroupService implements Lifecycle {
   readonly #starts: GroupStarts;
   readonly #assignments: MemberAssignments;
   #joinCount = 0;
+  /** By group and member. An entry goes when its member is no longer in the state, or with the leadership. */
   readonly #memberships = new Map<string, Map<string, Membership>>();
   /** Finds the members of a closed connection without a search through all members. */
   readonly #bySession = new Map<Session, Set<Membership>>();
   /** Sessions in which the push of an assignment waits for capacity. */
   readonly #withoutCapacity = new WeakSet<Session>();
+  /** The groups that apply has changed, and whose members #followChanged() has not notified yet. */
   readonly #changed = new Set<string>();
   #isFollowing = false;
 
@@ -148,7 +155,8 @@ export class GroupService implements Lifecycle {
         this.#propose(session, requestId, command, request);
         done();
       };
-      // A join without any existing topic is rejected, so it must not discard abandoned pops first.
+      // Apply refuses members while the group has unfinished pops, so those of crashed workers are discarded first. A
+      // join without any existing topic is rejected anyway, and must not discard them.
       if (
         command.type === 'groupJoinClient' ||
         request.topics.some((topic) => this.#context.state.topics.named(topic) !== undefined)
@@ -180,7 +188,8 @@ export class GroupService implements Lifecycle {
       const earlier = this.#memberships.get(group)?.get(member);
       if (earlier !== undefined && !session.closed) this.#context.deadlines.set(earlier, sessionTimeoutMs);
       const join = { session, requestId, group, member, sessionTimeoutMs, canSkip, number: ++this.#joinCount };
-      // One key for all: the joins of a group share the pass over its queues that the first one makes.
+      // With one key, the joins run one after the other. So they share the pass over a group's queues that the first
+      // one makes.
       this.#context.scheduler.spawn(this.#begin(join, begin), { priority: 'apply', key: this });
     });
   }
@@ -219,7 +228,11 @@ export class GroupService implements Lifecycle {
       );
   }
 
-  /** @param placed whether the group has an offset in every owned queue */
+  /**
+   * Answers a join that is applied, with the member's assignment.
+   * @param placed whether the group has an offset in every owned queue
+   * @param hasWaited the session has just got capacity for a large answer
+   */
   #joined(join: AppliedJoin, placed: boolean, hasWaited = false): void {
     const { session, requestId, member, sessionTimeoutMs } = join;
     if (refuseUnlessReady(this.#context, session, requestId)) return;
@@ -321,6 +334,9 @@ export class GroupService implements Lifecycle {
     });
   }
 
+  /**
+   * Logs that the owner begins or ends running one message alone, after earlier owners died (`state/death-counts.ts`).
+   */
   isolate(request: RequestBody<'groupIsolate'>): Answer<'groupIsolate'> {
     const { group, member, topic, queueId, epoch, offset } = request;
     const topicId = this.#context.state.topics.named(topic)?.id ?? 0;
@@ -333,6 +349,7 @@ export class GroupService implements Lifecycle {
     return askOwnerToSkip(this.#context, request, asking, (owner) => this.#memberships.get(request.group)?.get(owner));
   }
 
+  /** The member gives queues up and commits its last offsets there, so that their next owners can begin. */
   release(request: GroupReleaseRequest, session: Session): Answer<'groupRelease'> {
     const cause = (code: ErrorCode, results: readonly number[]): string => {
       const queue = request.queues[results.findIndex((result) => result !== 0 && errorCodeOf(result) === code)];

@@ -1,4 +1,8 @@
-/* The members of a self-assigned group may subscribe to different topics. */
+/**
+ * The members of a self-assigned group, who share out the queues themselves, may subscribe to different topics. A
+ * member then never reads its share of a topic to which it does not subscribe. These functions find such topics, for
+ * the lag of a group and for `ledgermq cluster check`.
+ */
 
 import type { Budget, Task } from '../../../base/task.ts';
 import type { PartlyRead } from '../../../protocol/operations/diagnosis.ts';

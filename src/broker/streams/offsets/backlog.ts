@@ -30,7 +30,9 @@ export async function oldestTimeMs(
 }
 
 /**
- * Backlog of a consumer group in each queue: number of messages, and log time of the oldest that is not postponed.
+ * Answers `ledgermq group lag`: the backlog of a consumer group in each queue, with the number of messages and the log
+ * time of the oldest one. Messages that a worker has returned for a time (*postponed* ones) do not count for that age,
+ * because more workers would not help them.
  * @param topic '' = all topics
  */
 export async function groupLagOf(

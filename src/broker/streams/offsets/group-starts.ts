@@ -20,7 +20,10 @@ import type { GroupState } from '../groups/state/groups.ts';
  * machine's memory; a fixed number gives the same answer on every replica.
  */
 export const YOUNG_QUEUE_BYTES = 4 * 2 ** 30;
-/** Commits this offset for a queue with a preset one, which stays: a commit never moves an offset back. */
+/**
+ * The offset that is committed in a queue where an operator has *preset* one before the group began. The preset offset
+ * stays, because a commit never moves an offset back.
+ */
 const KEEP_PRESET = 0;
 /** Maximum number of attempts: owners may change while the start offsets are committed. */
 const MAX_TRIES = 10;
@@ -60,9 +63,14 @@ function isYoung(queue: QueueState, state: BrokerStateMachine): boolean | Promis
 }
 
 /**
- * Another leader may have to finish the commits, and takes each queue above the highest one with an offset for an added
- * one. So the highest queue of a topic that is new to the group goes first, and added queues stay in ascending order.
- * @param queues ascending within each topic @param known the highest queue that the group has begun, by topic
+ * Orders start offsets that need several entries. Another leader may have to finish the commits. It takes a queue for
+ * newly added, and begins at its first message, if its number is above the highest one with an offset. So the highest
+ * queue of a topic that is new to the group goes first, and added queues stay in ascending order.
+ *
+ * For example, a group begins at the end of 6,000 queues, and the leader dies after the first entry. If that entry had
+ * queues 0 to 3,999, the next leader would deliver all old messages of the other 2,000.
+ * @param queues ascending within each topic
+ * @param known the highest queue that the group has begun, by topic
  */
 function inCommitOrder(queues: readonly OwnedQueue[], known: ReadonlyMap<number, number>): readonly OwnedQueue[] {
   if (queues.length <= OFFSETS_PER_ENTRY) return queues;
@@ -72,17 +80,20 @@ function inCommitOrder(queues: readonly OwnedQueue[], known: ReadonlyMap<number,
 }
 
 /**
- * Commits the start offsets of a group, for all queues that its members own, before a join is answered. So each start
- * is decided only once, even if the queue moves to another member or the leader changes. A queue that still has no
- * offset was created later, and is read from its first message. A queue whose offset an operator has set before gets a
- * commit, too: it records that the group has begun.
+ * Decides where a new consumer group begins, such as at the first or after the last message. `../groups/service.ts`
+ * calls it before it answers a join.
+ *
+ * It commits a start offset for each queue that a member owns; the queue is then *placed*. So each start is decided
+ * only once, even if the queue moves to another member or the leader changes. A queue that still has no offset was
+ * created later, and is read from its first message. A queue whose offset an operator has set before gets a commit,
+ * too: it records that the group has begun.
  */
 export class GroupStarts {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
   /**
-   * Last run of each group. Its joins are handled one after the other: in parallel, they could find different ends of a
-   * queue.
+   * For each group, the latest call of place() until it ends. A group's joins are handled one after the other: in
+   * parallel, they could find different ends of a queue.
    */
   readonly #placing = new Map<string, Promise<boolean>>();
   /**
@@ -201,8 +212,8 @@ export class GroupStarts {
   }
 
   /**
-   * If owners change between the steps, searches again in one step. So a group that changes all the time still gets a
-   * result.
+   * Finds the owned queues that are not placed, in steps. If owners change between the steps, it searches again in one
+   * step. So a group that changes all the time still gets a result.
    */
   *#search(groupName: string, max?: number): Task<OwnedQueue[]> {
     const { groups } = this.#context.state;

@@ -34,14 +34,16 @@ function commitRefusal({ group, member, offsets, epoch }: RequestBody<'offsetCom
 }
 
 /**
- * Gathers offset commits into at most one entry per 100 ms, however many consumers there are. A commit is acknowledged
- * when it is applied.
+ * Stores and returns the offsets of consumer groups, at the leader. It gathers the commits of all consumers into at
+ * most one entry per 100 ms, however many there are. A commit is acknowledged when it is applied.
  */
 export class OffsetService implements Deadline, Lifecycle {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
+  /** The commits for the next entry, and their number of offsets. */
   #waiting: WaitingCommit[] = [];
   #waitingOffsets = 0;
+  /** The monotonic time at which the last gathered entry was proposed. */
   #lastMs = Number.NEGATIVE_INFINITY;
   dueMs = 0;
   slot = -1;
@@ -53,8 +55,8 @@ export class OffsetService implements Deadline, Lifecycle {
 
   /**
    * A member's commit is fenced by its epoch and never moves an offset back, so it may be gathered with others and
-   * applied twice. A commit without a member, or one that rewinds, lacks that protection, so it is proposed alone and
-   * its answer is remembered by its key.
+   * applied twice. A commit without a member, or one that rewinds, lacks that protection: a late repetition could undo
+   * what has happened since. So it is proposed alone, and its answer is remembered under the request's `key`.
    */
   commit(session: Session, requestId: number, request: RequestBody<'offsetCommit'>, key: RequestKey | null): void {
     const { leadership, limits, clock, deadlines } = this.#context;

@@ -5,14 +5,19 @@ import type { QueueState } from '../../admin/topics/state/topics.ts';
 import type { BrokerMetrics } from '../../ports.ts';
 import type { Session } from '../../requests/session.ts';
 
-/** Starts that fail are never reported, so their notes need a limit. */
+/** A join that fails never calls report(), which removes a group's entry. So the entries need a limit. */
 const MAX_GROUPS = 1_000;
 
 /**
- * Retained messages that new groups skip by RocketMQ's rule. Their users did not ask for that, so they get a warning.
+ * Warns a new consumer group that it begins after messages which are still stored. By RocketMQ's rule, a group with the
+ * start `young` skips the messages of a queue that is not young (`group-starts.ts`). Its user did not ask for that. The
+ * leader counts these messages while it chooses the start offsets, and reports them before it answers the join.
  */
 export class SkippedStarts {
-  /** By queue, because a start offset may be chosen again if its commit is refused. */
+  /**
+   * The skipped messages by group and queue. They are not summed up yet, because a start offset may be chosen again if
+   * its commit is refused.
+   */
   readonly #byGroup = new BoundedMap<string, Map<QueueState, number>>(MAX_GROUPS);
 
   /** The group is about to begin at `offset`. */

@@ -4,7 +4,7 @@ import type { BrokerContext } from '../../context.ts';
 import { MessageReferences } from '../../sending/references/message-references.ts';
 import type { Reader } from '../pull/reader.ts';
 
-/** What is known of one queue. */
+/** What all() has read so far of one queue of retries or dead letters. */
 interface Seen {
   /** The messages before this offset are read. */
   end: number;
@@ -15,12 +15,16 @@ interface Seen {
 }
 
 /**
- * Finds the topics to which retries and dead letters were sent. Only their references in the log tell that: a dead
- * letter outlasts the offsets of its group, and the group itself.
+ * Finds the *origins* of retries and dead letters: the topics to which their messages were first sent. Access control
+ * needs them (`admin/access/letter-checks.ts`), because a group's queue mixes the messages of all its topics, and a
+ * user may be allowed to read only some of those.
+ *
+ * Only the references in the log tell an origin: a dead letter outlasts the offsets of its group, and the group itself.
  */
 export class LetterOrigins {
   readonly #context: BrokerContext;
   readonly #reader: Reader;
+  /** Lets all() read only the messages that are new since its last call. An entry goes with its queue. */
   readonly #seen = new WeakMap<QueueState, Seen>();
 
   constructor(context: BrokerContext, reader: Reader) {

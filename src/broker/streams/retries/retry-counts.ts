@@ -12,6 +12,8 @@ const MAX_WAIT_MS = 1_000;
 
 /**
  * Tells how many retries of a stream wait for their time. Such a retry is only a timer, so it is no part of any lag.
+ * The lists and descriptions of consumer groups show the number, and `unfinished-retries.ts` refuses changes that would
+ * leave these retries without a consumer.
  *
  * Every replica keeps a tally as it applies the log. A snapshot has none, and a timer's index unit does not name its
  * group. So the first question after a restore begins a recount: it starts an empty tally, and reads from the log the
@@ -28,7 +30,7 @@ export class RetryCounts {
     this.#references = new WaitingReferences(context, reader);
   }
 
-  /** @returns null while they are being counted */
+  /** The group's waiting retries, by the id of the topic that they came from; null while they are being counted. */
   byOrigin(group: string): ByOrigin | null {
     const { timers, topics } = this.#context.state;
     const retryTopic = topics.named(retryTopicOf(group));

@@ -43,6 +43,7 @@ const FIRST_RETRY_LEVEL = 3;
  * last one.
  */
 const MAX_ATTEMPTS = 0xffff;
+/** The delay level that makes a dead letter. */
 const DEAD = -1;
 /** Letters for which one answer has the reasons. */
 const MAX_REASONS = 4_096;
@@ -60,8 +61,11 @@ interface Prepared {
 }
 
 /**
- * Handles send-backs at the leader: finds the message at each offset, decides where and when it is delivered next, and
- * proposes that. The decision is in the entry. Apply checks again whether it is still allowed (Retries).
+ * Handles send-backs at the leader: a consumer of a stream returns messages at which its handler has failed. The
+ * service finds the message at each offset, decides whether it is retried and when, or becomes a dead letter, and
+ * proposes that. The decision is in the entry. Apply checks again whether it is still allowed (`state/retries.ts`).
+ *
+ * It also answers the requests that mark dead letters as replayed, remove them, and list their marks and reasons.
  */
 export class RetryService {
   readonly #context: BrokerContext;
@@ -134,7 +138,10 @@ export class RetryService {
     return ownership(group, member, topic.id, queueId, epoch);
   }
 
-  /** @param joins whether neighbours that are retried at the same time share a reference */
+  /**
+   * Proposes the send-back, and waits for its result.
+   * @param joins whether neighbouring messages that are retried at the same time share one reference, as a *series*
+   */
   async #store(session: Session, request: SendBackRequest, key: RequestKey | null, joins: boolean): Promise<Outcome> {
     const { group, member, epoch, queueId } = request;
     const { topics } = this.#context.state;
@@ -150,6 +157,7 @@ export class RetryService {
         'retention is removing the part of the log that has these messages; try again',
       );
     const hasSeries = references.some(({ count }) => count > 1);
+    // The command for series cannot make dead letters, so each message needs a reference of its own.
     if (hasSeries && messages.some(([, level]) => level === DEAD))
       return this.#refusal(request) ?? this.#store(session, request, key, false);
 
@@ -181,7 +189,11 @@ export class RetryService {
     return errorsOf(refusals, results);
   }
 
-  /** A group's retries can come from topics of other users. @throws LedgerError NO_PERMISSION */
+  /**
+   * A group's retries can come from topics that this session may not read. Sending such a message back needs the same
+   * permission as reading it.
+   * @throws LedgerError NO_PERMISSION
+   */
   #checkOrigins(session: Session, topic: string, references: readonly DeliveryReference[]): void {
     const { access, state } = this.#context;
     if (ownerOfTopic(topic) === null || access.isUnrestricted(session)) return;
@@ -226,6 +238,7 @@ export class RetryService {
         prepared.refusals.push(ERRORS.MESSAGE_NOT_FOUND.number);
         continue;
       }
+      // The failed attempts before this one. The client may have counted more than the stored reference has.
       const before = Math.min(Math.max(source.attempts, attempts - 1), MAX_ATTEMPTS - 1);
       const dead = delayLevel < 0 || before >= maxRetries;
       if (dead) deadLetters ??= await this.#topic(request.group, true);
@@ -269,7 +282,10 @@ export class RetryService {
     return this.#changeLetters(session, { type: 'deadLetterMark', group, offsets }, 'dead letter replay');
   }
 
-  /** Safe to repeat: a letter that was removed before counts as removed. */
+  /**
+   * Removes dead letters, together with the earlier copies of their jobs. Safe to repeat: a letter that was removed
+   * before counts as removed.
+   */
   async remove(
     session: Session,
     { group, offsets, retried }: RequestBody<'deadLetterRemove'>,
@@ -322,7 +338,7 @@ export class RetryService {
 
     const refusals = new Map<number, string>();
     for (const offset of offsets) {
-      // Where no letter is, one can arrive before the command is applied.
+      // An offset without a letter may get one before the command is applied, and from any topic of the group.
       const refusal = origins.has(offset)
         ? access.letterRefusal(topic, origins.get(offset))
         : access.anyLetterRefusal(group);
@@ -331,6 +347,7 @@ export class RetryService {
     return refusals;
   }
 
+  /** For a page of dead letters: which of them were retried, replayed or removed (their *marks*), and why they died. */
   async marks(
     session: Session,
     { group, from, to, withoutReasons = false }: RequestBody<'deadLetterMarks'>,
@@ -357,7 +374,7 @@ export class RetryService {
     return { marks, ...(deletedBefore > from && { deletedBefore }), ...(inGaps > 0 && { stored: to - from - inGaps }) };
   }
 
-  /** An error may quote its message, so it needs the same permissions. */
+  /** The reasons that the session may see. An error's text may quote its message, so it needs the same permissions. */
   async #readableReasons(session: Session, group: string, from: number, to: number): Promise<Map<number, Reason>> {
     const { access } = this.#context;
     const isChecked = access.mode === 'enforce' && !access.isUnrestricted(session);

@@ -50,7 +50,11 @@ export function broadcastingRefusal(state: BrokerStateMachine, counts: RetryCoun
   return retriesRefusal(state, counts, group, 'broadcasting consumers', 'a consumer without broadcasting');
 }
 
-/** @param newcomers cannot run the retries @param runner can */
+/**
+ * Refuses a change of the group's kind of consumers while it has retries, waiting or due.
+ * @param newcomers for the error's text: the kind that cannot run the retries
+ * @param runner the kind that can
+ */
 function retriesRefusal(
   state: BrokerStateMachine,
   counts: RetryCounts,

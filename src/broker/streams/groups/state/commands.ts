@@ -32,13 +32,14 @@ export const OFFSET_COMMANDS = {
     },
     { work: 'running', readsFrom: 'anywhere' },
   ),
-  /** The group begins at these offsets. In a queue in which it has one, it begins there instead. */
+  /** Workers begin at these offsets. In a queue in which the group already has an offset, they begin at that one. */
   offsetStart: command(
     154,
     LevelOf.safeStarts,
     { group: text, offsets: field<readonly QueueOffset[]>() },
     { work: 'running', readsFrom: ({ group, offsets }) => groupOffsetsOf([group, '', offsets]) },
   ),
+  /** The member commits its last offsets in these queues, and each queue goes to the member that should own it. */
   groupRelease: command(8, LevelOf.base, {
     group: text,
     member: text,
@@ -56,6 +57,7 @@ const expiryFields = {
 const isolationFields = { group: text, member: text, topicId: number, queueId: number, epoch: number, offset: number };
 
 export const GROUP_COMMANDS = {
+  /** Adds a member with the strategy `sticky`, or begins a new session of a member. It creates a missing group. */
   groupJoin: command(
     5,
     LevelOf.base,
@@ -137,6 +139,7 @@ export const GROUP_COMMANDS = {
     queueId: number,
     epoch: number,
   }),
+  /** An operator moves the group's offset in one queue, forward or back. The result is the previous offset, or −1. */
   groupResetOffset: command(
     10,
     LevelOf.base,

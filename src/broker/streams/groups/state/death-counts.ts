@@ -27,14 +27,20 @@ const MAX_COUNTS = 10_000;
 const NONE: DeathCount = { owners: 0, isIsolated: false, isCause: false, isSuspect: false };
 
 /**
- * Counts the owners of a queue that died or hung while the group's offset stood still. A death alone blames no message:
- * the member had several queues and handlers, or was simply killed. So the next owners run messages alone, and report
- * each one first (src/client/consuming/delivery/isolation.ts). A count is void once the offset has moved.
+ * Finds a message of a stream that kills its consumers, so that it cannot stop its queue for ever.
+ *
+ * The table counts the owners of a queue that died or hung while the group's offset stood still, and the next owner
+ * gets the count with its assignment. A death alone blames no message: the member had several queues and handlers, or
+ * was simply killed. So the next owners run messages alone, and report each one first
+ * (src/client/consuming/delivery/isolation.ts). A count is void once the offset has moved.
  */
 export class DeathCounts implements StateTable {
   readonly name = 'deaths';
   readonly level = LevelOf.deathCounts;
-  /** Oldest first: the order is part of the state. */
+  /**
+   * One row for each group and queue, oldest first: the order is part of the state. A row goes with its group, or
+   * beyond MAX_COUNTS.
+   */
   readonly #rows = new Map<string, Row>();
 
   /** @param key of the queue @param offset committed */

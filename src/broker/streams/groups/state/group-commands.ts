@@ -40,7 +40,10 @@ interface Tables extends StateContext {
   dropTopic(topic: TopicState): void;
 }
 
-/** Below `LevelOf.lastingIdleGroups`, idle groups gave up their place above this share of the groups or offsets. */
+/**
+ * Below `LevelOf.lastingIdleGroups`, the table counts as crowded above this share of its limit of groups or offsets. An
+ * idle group without a backlog then expires even if its topic would keep new messages for it.
+ */
 const CROWDED_SHARE = 0.9;
 
 /**
@@ -136,8 +139,8 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
   }
 
   /**
-   * Without their cursors, workers that come back are new to the group, and wait for its retries
-   * (`../../retries/unfinished-retries.ts`).
+   * When members come or go, the cursors of the group's former workers are removed. Workers that come back are then new
+   * to the group, and must wait until its retries are done (`../../retries/unfinished-retries.ts`).
    */
   #membersChanged(group: string): void {
     const { featureLevel, listener, pop } = this.#tables;
@@ -218,7 +221,7 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
 
   /**
    * Whether the group was idle for `groupIdleMs` and has no backlog: each of its offsets is at the end of its queue, or
-   * before the first retained message. For a group that is already deleted: whether all its dead letters are removed.
+   * before the first retained message. For a group that is already deleted: whether its queue of dead letters is empty.
    */
   hasExpired(name: string, logTimeMs: number): boolean {
     const { groups, pop, topics } = this.#tables;
@@ -243,7 +246,11 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
     return true;
   }
 
-  /** A group that expired would begin as a new one, and miss the messages that were sent while it was away. */
+  /**
+   * Whether an idle group must stay because retention keeps messages for it, or would keep those that are sent from now
+   * on. If it expired, it would begin as a new group, and miss the messages that were sent while it was away. An
+   * operator who has set the idle time accepts that for messages that are not sent yet.
+   */
   #keepsItsPlace(group: GroupState): boolean {
     const { backlogs, featureLevel, groups } = this.#tables;
     const isCrowded =

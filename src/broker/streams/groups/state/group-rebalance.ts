@@ -3,6 +3,7 @@ import { queueKey } from '../../../admin/topics/state/topics.ts';
 import type { Assigned } from './assignment/assign.ts';
 import { type AssignableMember, NOBODY } from './assignment/types.ts';
 
+/** A queue that a consumer group's members subscribe to. It is being *revoked* while its owner must release it. */
 export interface OwnedQueue {
   readonly topicId: number;
   readonly queueId: number;
@@ -53,8 +54,9 @@ export function sharesOf(assignments: readonly Assigned[], own: string, idOf: (t
 }
 
 /**
- * The changes that one entry makes to the queues of a consumer group. Finding them is long work that changes nothing,
- * so it can be done in steps before the entry. It is valid only for the queues that it was computed from.
+ * The changes that one entry makes to the owners and targets of a consumer group's queues (`groups.ts`). Finding them
+ * is long work that changes nothing, so it can be done in steps before the entry. The result is valid only for the
+ * queues that it was computed from.
  */
 export class Rebalance {
   readonly #token: number;

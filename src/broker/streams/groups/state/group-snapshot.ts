@@ -1,3 +1,7 @@
+/**
+ * The form of a consumer group in a snapshot. A capture first takes a cheap copy of each group with copyGroup().
+ * packGroup() then sorts and encodes the copies in steps, while apply goes on.
+ */
 import { placeIn, sortedInSteps, sortedNumbers } from '../../../../base/sorted.ts';
 import type { Task } from '../../../../base/task.ts';
 import type { GroupStrategy } from '../../../../protocol/allocate-strategies.ts';

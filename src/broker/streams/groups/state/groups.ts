@@ -38,26 +38,31 @@ export interface QueueLock {
   readonly index: number;
 }
 
-/** Do not keep `owned`, `offsets` or `preset` over a turn of the event loop: an entry may replace them. */
+/**
+ * One consumer group. Its tables of queues are by queueKey(). Do not keep `owned`, `offsets` or `preset` over a turn of
+ * the event loop: an entry may replace them.
+ */
 export class GroupState {
   readonly name: string;
-  /** Token of the entry of the last change of members, owners or targets. */
+  /** The fencing token of the entry that has last changed members, owners or targets. */
   epoch = 0;
   /**
-   * The epoch that the last reset of an offset began. Not part of the state: a restore takes the group's epoch, so at
-   * worst a member that has missed this epoch repeats messages.
+   * The epoch that the last reset of an offset began. A member that has not seen it begins again at the committed
+   * offset in each queue whose epoch has changed. Not part of the state: a restore takes the group's epoch, so at worst
+   * a member that has missed this epoch repeats messages.
    */
   resetEpoch = 0;
   /** Assignment plan that all members share. An empty group keeps the plan of its last members. */
   plan: AssignmentPlan = STICKY;
   readonly members = new Map<string, MemberState>();
+  /** The queues in this broker group that the strategy assigns, each with its owner. */
   owned = new Map<number, OwnedQueue>();
   /** Next offset to be consumed, by queue. */
   offsets = new Map<number, number>();
   /**
-   * Queues whose offset was set by an operator and that the group has not begun to consume. Empty below feature level
-   * 7: there, such an offset counts as consumed. In a self-assigned group also those whose reset no member has
-   * confirmed yet.
+   * The queues whose offset an operator has set, and that the group has not begun to consume. Empty below feature level
+   * 7: there, such an offset counts as consumed. In a self-assigned group, it also has the queues whose reset no member
+   * has confirmed yet (isResetPending()).
    */
   preset = new Set<number>();
   /** By queue; null if there are none. QueueLocks changes and saves them. */
@@ -98,10 +103,20 @@ interface Tables extends StateContext {
 }
 
 /**
- * Consumer groups: members, owners and offsets, all in the log.
+ * The replicated state of consumer groups: their members, the owners of their queues, and their offsets.
  *
  * A queue gets a new owner only after the old one released it, left or expired. Each ownership has its own epoch, and
  * pulls and commits of an earlier epoch are rejected. So a queue never has two valid owners, even if one hangs.
+ *
+ * For example, member A owns queue 3 with epoch 100 when B joins. The strategy (`assignment/`) makes B the queue's
+ * *target*, but A stays its owner, and is asked to release it. A's release commits offset 57, and makes B the owner
+ * with epoch 120. B begins at 57, and a late commit of A is refused.
+ *
+ * Two kinds of groups have no owners here. In a *broadcasting* group, every member reads all queues. In a
+ * *self-assigned* one (`byClients`), RocketMQ's classic clients share out the queues themselves.
+ *
+ * Assigning many queues takes long. So the prepare…() methods compute the effect of an entry in steps before it is
+ * applied, and change no state. An entry without such a preparation computes the same at once.
  */
 export class Groups {
   readonly hangCounts = new HangCounts();
@@ -123,7 +138,7 @@ export class Groups {
   readonly #consumers = new Map<number, string | null>();
   /**
    * Grows when a group may need messages that counted as consumed: it got a member or an offset, an offset moved back,
-   * or the state was replaced. Not part of the state.
+   * or the state was replaced. Retention compares it, to notice that a plan has become outdated. Not part of the state.
    */
   rewinds = 0;
   /** Result of the last preparation. Its entry uses it, unless the entry is refused or is a repetition. */
@@ -425,6 +440,9 @@ export class Groups {
     });
   }
 
+  /**
+   * Takes a queue from an owner that has not released it in time. Only the logs of releases up to 0.8.0 ask for that.
+   */
   revokeTimedOut(groupName: string, topicId: number, queueId: number, epoch: number, index: number): boolean {
     const group = this.#byName.get(groupName);
     const queue = group?.owned.get(queueKey(topicId, queueId));
@@ -510,7 +528,7 @@ export class Groups {
     if (known !== name && known !== null) this.#consumers.set(topicId, known === undefined ? name : null);
   }
 
-  /** Includes every group that has an offset in the topic. */
+  /** The groups that may have an offset in the topic. It can include others, so callers must check each one. */
   consumersOf({ id }: TopicState): readonly GroupState[] {
     const name = this.#consumers.get(id);
     if (name === null) return this.#sorted;
@@ -575,7 +593,10 @@ export class Groups {
     return groups.map(({ name }) => name);
   }
 
-  /** The same for the queues of one group in one topic. */
+  /**
+   * Like renewEpochs(), for the queues of one group in one topic. A group gets new fencing tokens when it passes a
+   * seal.
+   */
   renewEpochsIn(name: string, topicId: number, index: number): void {
     const group = this.#byName.get(name);
     if (group === undefined || group.owned.size === 0) return;
@@ -598,7 +619,7 @@ export class Groups {
   }
 
   /**
-   * Sets the offset of a group without members, forward or back.
+   * Sets the offset of a group without members, forward or back. The groups of workers store their progress with it.
    * @returns TOO_MANY at the maximum of groups or offsets
    */
   setOffset(groupName: string, topicId: number, queueId: number, offset: number): ErrorCode | null {
@@ -694,6 +715,7 @@ export class Groups {
 
 /** Filter hash of a member that sent none: a client of an older release. */
 export const NO_FILTER_HASH = -1;
+/** The fields of a member whose join command lacks them. */
 const NO_WISHES = { zone: '', queues: [], retries: false, filterHash: NO_FILTER_HASH } as const;
 
 function memberOf(command: Join, joinIndex: number): MemberState {

@@ -32,6 +32,7 @@ export class QueueLocks implements StateTable, CommandHandler<typeof LOCK_COMMAN
   readonly name = 'queueLocks';
   readonly level = LevelOf.queueLocks;
   readonly #tables: Tables;
+  /** The groups that have at least one lock. */
   readonly #locking = new Set<GroupState>();
   #size = 0;
 

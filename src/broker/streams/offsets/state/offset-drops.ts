@@ -8,7 +8,9 @@ export interface GroupOffsets {
 }
 
 /**
- * How the deletion of a topic changes one group: it gets these tables, without `keys`. Valid until an offset changes.
+ * How the deletion of a topic changes one consumer group. It is prepared in steps before the entry is applied, which
+ * then only calls applyDrop(). The group gets these `offsets` and `preset`, from which `keys` are deleted. Either they
+ * are its present tables, or they are copies without the topic, and `keys` is empty. Valid until an offset changes.
  */
 export interface OffsetDrop extends Readonly<GroupOffsets> {
   readonly group: GroupOffsets;

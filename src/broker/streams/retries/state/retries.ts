@@ -50,17 +50,19 @@ interface Tables extends StateContext {
 }
 
 /**
- * Columns of a mark: the offset of the dead letter, how often it was retried or replayed, and the log time in ms of the
- * last time. A mark without replays is that of a removed letter. A letter counts as dead only while it has no mark.
- * Only marked letters become gaps, so a gap stands for the marks that it has lost (see thinned()).
+ * A *mark* records that a dead letter was retried, replayed or removed. A letter counts as dead only while it has none.
+ *
+ * The columns of a mark are the letter's offset, how often it was retried or replayed, and the log time of the last
+ * time. A mark with 0 replays is that of a removed letter. Only marked letters become gaps, so a letter in a gap needs
+ * no mark (see thinned()).
  */
 const OFFSET = 0;
 const REPLAYS = 1;
 const LAST_REPLAY_MS = 2;
 const MARK_COLUMNS = 3;
 /**
- * A deleted letter is still found while the log has its entry, and would pass for dead without its mark. So its mark
- * stays until the table is filled to this share.
+ * A letter that retention has deleted from its queue is still found while the log has its entry, and would pass for
+ * dead without its mark. So such marks stay until the table is filled to this share.
  */
 const LASTING_MARKS_SHARE = 0.1;
 
@@ -144,11 +146,17 @@ function* copyMarks(group: string, marks: SortedRows, budget: Budget): Task<Capt
 export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COMMANDS>, OffsetListener {
   readonly name = 'retries';
   readonly #tables: Tables;
-  /** By group, then by queue key: offsets at or above the committed one. */
+  /**
+   * The offsets that were sent back, by group and queue key. An offset goes when the group commits past it, or is
+   * reset.
+   */
   #sentBack = new Map<string, Map<number, OffsetRuns>>();
   #sentBackCount = 0;
   readonly #prepared = new PreparedDrop<WithoutTopic<OffsetRuns>>();
-  /** By group, then by offset in its dead-letter queue. */
+  /**
+   * The marks, by group and by offset in its dead-letter queue. A mark can go when retention has deleted its letter
+   * (see LASTING_MARKS_SHARE).
+   */
   readonly #marks = new Map<string, SortedRows>();
   #markCount = 0;
 
@@ -360,8 +368,9 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   }
 
   /**
-   * For each letter of the group that may become a gap, its offset and the next one; ascending. These are the removed
-   * ones, and from feature level 15 on the retried ones, too. Marks may change between the steps.
+   * Tells retention which of the group's letters may become gaps: the removed ones, and from feature level 15 on the
+   * retried ones, too. Marks may change between the steps.
+   * @returns the bounds of a range for each letter, ascending: [4, 5, 9, 10] for the letters at offsets 4 and 9
    */
   *unneededLetters(group: string, budget: Budget): Task<number[]> {
     const includesRetried = this.#tables.featureLevel >= LevelOf.lastingLetters;
@@ -400,7 +409,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     return this.#markCount < LASTING_MARKS_SHARE * StateLimits.maxReplayMarks;
   }
 
-  /** Whether a letter was ever retried, replayed or removed. @param group default: of any group */
+  /** Whether any letter has a mark. @param group default: of any group */
   hasMarks(group?: string): boolean {
     return group === undefined ? this.#markCount > 0 : this.#marks.has(group);
   }
@@ -421,7 +430,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     return queue === undefined ? null : this.countDeadBetween(group, queue.minOffset, queue.nextOffset);
   }
 
-  /** The marks of the group's deleted letters make room for a new one. */
+  /** Whether the group can get another mark. In a full table, the marks of its deleted letters make room. */
   hasRoomForMark(group: string): boolean {
     if (this.#markCount < StateLimits.maxReplayMarks) return true;
     return (this.#marks.get(group)?.countBelow(this.#lettersOf(group)?.minOffset ?? 0) ?? 0) > 0;
@@ -478,6 +487,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     this.#sentBackCount -= size;
   }
 
+  /** Sets the marks of dead letters. The results are an error number for each offset. */
   #note({ type, group, offsets }: CommandOf<'deadLetterMark' | 'deadLetterRemove'>, logTimeMs: number): CommandResult {
     const queue = this.#lettersOf(group);
     if (queue === undefined) return refused('GROUP_NOT_FOUND');

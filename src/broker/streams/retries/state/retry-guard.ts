@@ -25,7 +25,7 @@ interface Sources {
 export class RetryGuard implements BatchGuard {
   readonly property = Property.retriedLetter;
   readonly #state: Sources;
-  /** Result of check(), for dropped(). */
+  /** Why the last check() has dropped its batch, for dropped(). */
   #drop: number = RetryDrop.notDead;
   /** The letter of the last check(), for admitted(). */
   #letter: ReturnType<typeof retriedLetterOf> = null;
@@ -60,7 +60,10 @@ export class RetryGuard implements BatchGuard {
     return this.#drop;
   }
 
-  /** The client has written the offset into the batch, so it is still shifted. */
+  /**
+   * The dead letter that a batch retries. The client has written the offset into the batch as it knows it, so the
+   * broker group's shift must still be subtracted.
+   */
   #letterOf(batch: Uint8Array): ReturnType<typeof retriedLetterOf> {
     const letter = retriedLetterOf(batch);
     if (letter === null) return null;
@@ -70,8 +73,8 @@ export class RetryGuard implements BatchGuard {
   }
 
   /**
-   * The key of a message that is no job says nothing about running jobs, and neither does one that follows the job in
-   * another group.
+   * The table in which the retry takes its deduplication key again; null if it takes none. Only a key that is tied to
+   * the job in this consumer group counts. Any other key says nothing about whether a job with that key runs here.
    */
   #keysOf(batch: Uint8Array, group: string): BatchGuard | null {
     if (this.#state.featureLevel >= LevelOf.lastingKeys && dedupJobOf(batch, 0) === group) return this.#state.jobKeys;

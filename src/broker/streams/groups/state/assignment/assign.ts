@@ -10,6 +10,7 @@ import { NOBODY, ownersOf } from './types.ts';
 
 const toNobody: ShareTopic = (_topic, queues, budget) => ownersOf(queues.length, budget, () => NOBODY);
 
+/** `broadcasting` and `byClients` assign nothing: each member reads all queues, or the members choose their own. */
 const STRATEGIES: { readonly [S in GroupStrategy]: Strategy } = {
   sticky: (members) => stickyAmong(members.map(({ name }) => name)),
   averagely,

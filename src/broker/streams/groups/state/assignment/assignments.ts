@@ -23,6 +23,7 @@ export interface AssignableGroup {
   readonly members: ReadonlyMap<string, Subscriber>;
 }
 
+/** The member that should own each queue of a group, in all broker groups. */
 interface GroupAssignment {
   /** That of the subscribed topics, then that of the retry topic; none if the broker assigns no queues. */
   readonly parts: readonly Assigned[];
@@ -33,13 +34,16 @@ interface GroupAssignment {
 export type FindTopic = (name: string) => AssignableTopic | undefined;
 
 /**
- * Computes the assignments of consumer groups, and remembers the large ones. That saves time when a member joins again
- * or one of many topics changes. Not part of the state: what is remembered is used only if all that it depends on is
- * the same.
+ * Computes which member of a consumer group should own each queue, by the group's strategy. `../groups.ts` calls it at
+ * each rebalance.
+ *
+ * It remembers the large results, which saves time when a member joins again or one of many topics changes. They are
+ * not part of the state: a result is used again only if all that it depends on is the same.
  */
 export class Assignments {
   readonly #brokerName: string;
   readonly #tables: AtFeatureLevel;
+  /** By group name. Each rebalance replaces or removes the entry, and it goes with its group. */
   readonly #last = new Map<string, Assigned>();
 
   constructor(brokerName: string, tables: AtFeatureLevel) {

@@ -4,6 +4,7 @@ import { type AssignableTopic, sameMember, samePlan } from './assign.ts';
 import type { AssignableGroup, FindTopic, Subscriber } from './assignments.ts';
 import type { AssignmentPlan } from './types.ts';
 
+/** A topic as it was at the rebalance; undefined if it did not exist. A change gives it another placement object. */
 interface UsedTopic {
   readonly name: string;
   readonly topic: AssignableTopic | undefined;
@@ -26,7 +27,7 @@ export class SettledGroups {
     this.#find = find;
   }
 
-  /** The group was rebalanced for this member's join. */
+  /** Call it when the group was rebalanced for this member's join. */
   settle(group: AssignableGroup, { topics }: Subscriber): void {
     if (group.members.size === 1) return;
     const used = [...topics, retryTopicOf(group.name)].map((name): UsedTopic => {
@@ -41,7 +42,11 @@ export class SettledGroups {
     this.#settled.delete(group);
   }
 
-  /** @param member has the topics of the other members */
+  /**
+   * Whether the join of this member leaves every queue where it is: it is a member already, and nothing that the last
+   * rebalance depended on has changed.
+   * @param member has the topics of the other members
+   */
   isUnmovedBy(group: AssignableGroup, member: Subscriber, plan: AssignmentPlan): boolean {
     const before = group.members.get(member.name);
     const settled = this.#settled.get(group);

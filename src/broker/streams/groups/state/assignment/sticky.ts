@@ -55,8 +55,8 @@ export function stickyAmong(members: readonly string[]): ShareTopic {
 
 /**
  * The quota of each member: floor(queues / members), and one more for the members with the highest scores for the
- * topic. Of equal scores, the first member wins.
- * @returns the members whose quota is above 0, in their order, and their quotas
+ * topic. Of equal scores, the first member wins. With 10 queues and 4 members, two get 3 queues and two get 2.
+ * @returns the *takers*, which are the members whose quota is above 0, in their order, and their quotas
  */
 function quotasOf(topicHash: number, queues: number, memberHashes: Int32Array): { takers: number[]; quotas: number[] } {
   const count = memberHashes.length;

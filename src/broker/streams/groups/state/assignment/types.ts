@@ -35,6 +35,7 @@ export const STICKY: AssignmentPlan = { strategy: 'sticky', brokerZones: [], mac
 export const NOBODY = -1;
 
 /**
+ * Shares out the queues of one topic among the members for which a Strategy has made this function.
  * @param queues of all broker groups, sorted by brokerName and queueId
  * @returns for each queue the index of its member, or NOBODY
  */
