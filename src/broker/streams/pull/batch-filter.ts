@@ -5,7 +5,10 @@ import { SqlFilter } from '../../../protocol/sql-filter/sql-filter.ts';
 import type { Subscription } from '../../admin/diagnosis/filter-watch.ts';
 import type { BrokerContext } from '../../context.ts';
 
-/** Filter of a pull. It selects batches with a message that has one of the tags and matches the expression. */
+/**
+ * The filter of a pull or pop. It selects the batches with a message that has one of the tags and matches the SQL
+ * expression.
+ */
 export interface BatchFilter {
   /** Empty: any tag. */
   readonly tagHashes: readonly number[];

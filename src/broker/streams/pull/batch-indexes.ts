@@ -5,7 +5,10 @@ import { bodiesWithin, partBytes, writePart } from '../../../protocol/batch-part
 import { LedgerError } from '../../../protocol/errors.ts';
 import { batchCodec, batchCount, Codec, Unit, unitAt } from '../../../protocol/record-batch.ts';
 
-/** A read costs about as much as reading and verifying this many more bytes. A smaller entry is always read whole. */
+/**
+ * One more read from the files costs about as much as reading and verifying this many bytes. A smaller entry is always
+ * read whole.
+ */
 export const READ_COST_BYTES = 32 * 1024;
 /** A batch index is kept only if its entry is at least this many times as large. */
 const MIN_SAVING = 4;
@@ -29,14 +32,14 @@ const bodyBytesOf = (entry: Uint8Array, index: number): number =>
   readU32(entry, unitAt(ENTRY_HEADER_BYTES, index) + Unit.bodyBytes);
 
 /**
- * Reads single messages of large stored batches, for retries that are due in scattered order. A batch has only one
- * checksum, so its first message costs a read of the whole entry. That read leaves a batch index, with which each
- * further message is read and verified alone.
+ * Lets `reader.ts` read single messages of large stored batches, for retries that are due in scattered order. A batch
+ * has only one checksum, so its first message costs a read of the whole entry. That read leaves a *batch index* in
+ * memory, with which each further message is read and verified alone.
  */
 export class BatchIndexes {
   readonly #read: (position: number, sizeBytes: number) => Uint8Array | Promise<Uint8Array>;
   readonly #maxBytes: number;
-  /** By position of the entry, oldest first. */
+  /** By position of the entry, oldest first. The oldest go when the size limit is exceeded. */
   readonly #batchIndexes = new Map<number, BatchIndex>();
   #sizeBytes = 0;
 

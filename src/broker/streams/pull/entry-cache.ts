@@ -6,7 +6,7 @@ const CHUNK_BYTES = 2 * 1024 * 1024;
 
 interface Chunk {
   readonly bytes: Uint8Array;
-  /** Log position → place in `bytes`. */
+  /** From the log position of an entry to its index in `bytes`. */
   readonly places: Map<number, number>;
   usedBytes: number;
   /** The least and the greatest key of `places`. They spare most lookups in most chunks. */
@@ -15,8 +15,8 @@ interface Chunk {
 }
 
 /**
- * Copies of small, committed entries by log position. The oldest are dropped first. Memory is never reused, so a view
- * stays valid.
+ * The cache of `shared-reads.ts`: copies of small, committed entries by log position. They are appended to chunks, and
+ * the oldest chunk is dropped when the cache is full. Memory is never reused, so a view stays valid.
  */
 export class EntryCache {
   /** Newest first. */

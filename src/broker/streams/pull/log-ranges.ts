@@ -19,8 +19,8 @@ const SPAN_GAP_BYTES = 16 * 1024;
 const SPAN_BYTES = 1024 * 1024;
 
 /**
- * Reads many small parts of the log. Its methods reject with LedgerError OFFSET_OUT_OF_RANGE if retention has removed
- * one.
+ * Reads many small parts of the log, such as references or the reasons of dead letters, with few reads of the files.
+ * Its methods reject with LedgerError OFFSET_OUT_OF_RANGE if retention has removed a part.
  */
 export class LogRanges {
   readonly #context: BrokerContext;
@@ -31,6 +31,7 @@ export class LogRanges {
     this.#reader = reader;
   }
 
+  /** Calls `found` for each range, in any order: first for those that are still in memory, then for the others. */
   async read(ranges: readonly Range[], found: Found): Promise<void> {
     const cold: Range[] = [];
     for (const range of ranges) {

@@ -11,8 +11,8 @@ import type { BatchFilter } from './batch-filter.ts';
 import { fitSeries, type Slice, type Slicer } from './slices.ts';
 
 /**
- * Parts of series that one pull examines. With a filter, each message is a part, and the units of a pull may have half
- * a million.
+ * The parts of series that one pull examines. A *series* is neighbouring messages of one batch that are retried
+ * together. With a filter, each message is a part, and the units of a pull may have half a million.
  */
 const MAX_SERIES_PARTS = 512;
 
@@ -22,8 +22,9 @@ export interface ReadRange extends BatchFilter {
   readonly maxBytes: number;
   readonly maxMessages: number;
   /**
-   * A batch with more than this many times the messages still wanted is sliced after those; a smaller batch is sent to
-   * its end. 1: never more than `maxMessages`. Infinity: batches are not sliced for this reason.
+   * When a batch is sent only in part because of `maxMessages`: if it has more than this many times the messages that
+   * are still wanted. With 8 and 10 wanted messages, a batch of 80 is sent whole, and one of 81 is sliced after 10. 1:
+   * never more than `maxMessages`. Infinity: batches are not sliced for this reason.
    */
   readonly maxExcess: number;
   /** End of the range, exclusive; missing: the queue's end. */
@@ -31,21 +32,22 @@ export interface ReadRange extends BatchFilter {
   /** Only the messages at these ascending offsets are wanted; missing: all. */
   readonly only?: readonly number[] | undefined;
   /**
-   * No message within these is sent, not even with its batch. A pop needs none, because it names the offsets of its
-   * jobs.
+   * The offsets that retention has deleted. Their messages are not sent, not even as the rest of a batch. A pop needs
+   * no gaps, because it names the offsets of its jobs.
    */
   readonly gaps?: Gaps;
-  /** Nor is any of these. */
+  /** Removed messages whose bytes are still in the log. They are not sent either. */
   readonly hidden?: HiddenMessages | undefined;
   /**
-   * No message before `offset` is sent with its batch. A client whose offset has an earlier shift would not drop it.
+   * No message before `offset` is sent with its batch. A client normally drops those by their offsets, but cannot if it
+   * knows its own offset with an earlier shift.
    */
   readonly beginsExactly?: boolean;
   /** One reference may stand for a series of messages (reference-series.ts). */
   readonly series?: boolean;
   /**
-   * The reader or its group is going to want the topic's other queues (shared-reads.ts), and the rest of a batch
-   * (batch-cache.ts).
+   * Set by pops. The group's workers are going to want the topic's other queues (shared-reads.ts) and the rest of a
+   * batch (batch-cache.ts), so a read from the files caches them.
    */
   readonly sharesReads?: boolean;
   /** Free bytes to leave before this many batches, for the header of the answer. Missing: enough for that of a pull. */
@@ -112,7 +114,11 @@ export interface Found {
 const between = (ascending: readonly number[], from: number, to: number): number[] =>
   ascending.slice(placeIn(ascending, from - 1), placeIn(ascending, to - 1));
 
-/** The batches that one pull has gathered so far. */
+/**
+ * The batches that one read has gathered so far. `reader.ts` offers it the units of a queue in order. It selects the
+ * wanted messages of each batch, and tells when a limit of the ReadRange is reached. Its public fields become those of
+ * the ReadResult.
+ */
 export class PullResult {
   readonly #range: ReadRange;
   readonly #gaps: Gaps;
@@ -263,6 +269,7 @@ export class PullResult {
     return true;
   }
 
+  /** Goes on at the offset `end` without sending the messages before it, such as those that a filter excludes. */
   passOver(end: number, filteredBytes: number): void {
     this.nextOffset = end;
     this.wantedEnd = end;

@@ -42,7 +42,7 @@ const SPAN_BYTES = 4 * 1024 * 1024;
 /** Reads per pull for references and for the entries that they refer to. */
 const MAX_REFERENCE_READS = 64;
 
-/** A ConsumeQueue unit that stands for a reference. */
+/** A unit of a queue's index that stands for a reference which must be read from the files. */
 interface ColdReference {
   readonly position: number;
   readonly baseOffset: number;
@@ -64,8 +64,15 @@ const unitsFor = (range: ReadRange): number =>
     : UNITS_PER_PULL;
 
 /**
- * Reads committed batches of a queue. Batches in the hot tail are copied once, straight into the response buffer;
- * others are read from the segment files and verified.
+ * Reads committed messages from the log, for pulls, pops and every other service that needs stored messages.
+ *
+ * read() serves a range of a queue. It reads the units of the queue's index, selects the wanted batches or slices of
+ * them (`pull-result.ts`), and copies them into one buffer for the answer. The other public methods read single entries
+ * and references by their log position.
+ *
+ * A *hot* read finds its batches in the newest part of the log, which is still in memory. They are copied once,
+ * straight into the answer. A *cold* read takes them from the segment files, and verifies them. It first waits for one
+ * of a few *cold slots*, which the clients share fairly, so that one consumer that catches up cannot take the disk.
  */
 export class Reader {
   readonly #context: BrokerContext;
@@ -73,6 +80,7 @@ export class Reader {
   readonly #batchIndexes = new BatchIndexes(
     (at, size) => this.#context.replica.readHot(at, size)?.slice() ?? this.readBytes(at, size),
   );
+  /** Unit buffers that no read uses now; see MAX_IDLE_UNITS. */
   readonly #units: UnitBatch[] = [];
   readonly #coldSlots: FairSlots;
   readonly #shared: SharedReads = new SharedReads(this);
@@ -94,8 +102,8 @@ export class Reader {
   /**
    * Returns a promise only when files must be read. It resolves to null when nothing was read because the session is
    * closed or congested. Rejects with LedgerError REPAIRING (damage), NOT_READY (a snapshot is being installed, or
-   * messages are missing below a truncation that is not applied yet), TOO_MANY (cold reads), OFFSET_OUT_OF_RANGE
-   * (truncated during the read).
+   * messages are missing below a trim that is not applied yet), TOO_MANY (cold reads), OFFSET_OUT_OF_RANGE (trimmed
+   * during the read).
    */
   read(queue: QueueState, range: ReadRange): ReadResult | Promise<ReadResult | null> {
     const offset = queue.gaps.skip(range.offset);
@@ -124,8 +132,8 @@ export class Reader {
   }
 
   /**
-   * Whether the state has a message whose unit or entry is gone: an installation empties the files before it replaces
-   * the state.
+   * Whether the state has a message whose unit or entry is gone. That happens while this replica installs a snapshot,
+   * which empties the files before it replaces the state.
    */
   #lacks(queue: QueueState, offset: number, units: UnitBatch, length: number): boolean {
     const { replica, state } = this.#context;
@@ -251,7 +259,10 @@ export class Reader {
     });
   }
 
-  /** @param reserved what the selection skipped before and after the chosen batches */
+  /**
+   * Reads the chosen batches from the files, or takes them from the cache of shared reads.
+   * @param reserved the selection that has chosen them. It tells how far the read has passed over unwanted batches
+   */
   #readCold(
     queue: QueueState,
     range: ReadRange,
@@ -279,7 +290,10 @@ export class Reader {
     });
   }
 
-  /** @param chosen not empty @param reserved as in #readCold(); null if it has further batches */
+  /**
+   * @param chosen not empty
+   * @param reserved as in #readCold(); null if `chosen` has only the first of the batches that were selected
+   */
   #gather(range: ReadRange, chosen: readonly Chosen[], reserved: PullResult | null): Gathering {
     const { baseOffset, count } = chosen.at(-1) as Chosen;
     const skipsFurther = reserved !== null && reserved.nextOffset > baseOffset + count;
@@ -384,7 +398,7 @@ export class Reader {
 
   #entryOf(reference: DeliveryReference, place: number): Promise<Uint8Array> {
     return this.entry(place, reference.sizeBytes).catch((error: unknown) => {
-      // The entry was moved and its old place truncated during the read: the next pull finds it.
+      // Retention has relocated the entry and trimmed the original during the read. The next pull finds the copy.
       if (this.#placeOf(reference.position) !== place) {
         throw new LedgerError('NOT_READY', `the entry at log position ${place} was moved within the log; try again`);
       }
@@ -415,6 +429,7 @@ export class Reader {
     return { ...passed, batches, messages, raw, headroomBytes, coldFrom };
   }
 
+  /** Adds the rows by which the answer's header describes one batch, or each part of its slice. */
   #describe({ choice, slice }: Found, into: PulledBatch[]): void {
     const { reference, baseOffset, logTimeMs, count } = choice;
     const position = (reference?.position ?? choice.position) + ENTRY_HEADER_BYTES;
@@ -511,7 +526,7 @@ export class Reader {
     return this.verified(hot?.slice() ?? (await this.readBytes(position, sizeBytes)), position);
   }
 
-  /** The same for the entry of a command. */
+  /** Like entry(), for the entry of a command. */
   async command(position: number, sizeBytes: number): Promise<Uint8Array> {
     const hot = this.#context.replica.readHot(position, sizeBytes);
     const entry = hot?.slice() ?? (await this.readBytes(position, sizeBytes));
@@ -521,8 +536,8 @@ export class Reader {
   }
 
   /**
-   * Reads the entry that was first stored at a position. If it was moved, the result is the moved copy with its
-   * original position and log time. Returns a verified copy.
+   * Reads the entry that was first stored at the position `name`, as references name it. If retention has relocated it,
+   * the result is the relocated copy with its original position and log time. Returns a verified copy.
    * @throws LedgerError REPAIRING, OFFSET_OUT_OF_RANGE
    */
   async stored(name: number, sizeBytes: number): Promise<Uint8Array> {
@@ -532,8 +547,8 @@ export class Reader {
   }
 
   /**
-   * @param entry read from `place`; it is modified
-   * @returns the entry, with its original position and log time if it is a moved copy that counts
+   * @param entry read from the position `place`; it is modified
+   * @returns the entry, with its original position and log time if the state knows it as a relocated batch
    */
   asStored(entry: Uint8Array, place: number): Uint8Array {
     const original = this.#context.state.relocated.nameAt(place);
@@ -544,6 +559,7 @@ export class Reader {
     return entry;
   }
 
+  /** The present position of the batch that was first stored at the position `name`. */
   #placeOf(name: number): number {
     return this.#context.state.relocated.placeOf(name);
   }
@@ -587,7 +603,7 @@ export class Reader {
     return this.readInto(new Uint8Array(sizeBytes), position);
   }
 
-  /** The same into given memory. @returns the part of it that was filled */
+  /** Like readBytes(), into given memory. @returns the part of it that was filled, which ends with the segment */
   async readInto(into: Uint8Array, position: number): Promise<Uint8Array> {
     const { replica, metrics, state } = this.#context;
     const length = await replica.readCold(into, position);

@@ -51,7 +51,10 @@ export class PullService implements Lifecycle {
   readonly reader: Reader;
   readonly waiters: Waiters;
   readonly #sqlFilters: SqlFilters;
-  /** Pulls of congested sessions; bounded by the requests that a connection may have open. */
+  /**
+   * The pulls that wait because their session is congested, until drained() or closed(). The requests that a connection
+   * may have open bound their number.
+   */
   readonly #stalled = new Map<Session, Set<Waiter>>();
 
   constructor(context: BrokerContext) {
@@ -101,7 +104,9 @@ export class PullService implements Lifecycle {
     if (!isRefused) session.refuse(requestId, 'TOPIC_NOT_FOUND', noTopicText(request.topic));
   }
 
-  /** @param last respond without waiting for messages */
+  /**
+   * Answers the pull, or parks it until its queue has messages. @param last answer now, without waiting for messages
+   */
   #try(waiter: Waiter, last: boolean): void {
     const { session, request } = waiter;
     if (session.congested) {
@@ -158,8 +163,8 @@ export class PullService implements Lifecycle {
     const group = state.groups.named(request.group);
     if (group === undefined) return request.member === '' ? queue : 'UNKNOWN_MEMBER';
     if (isResetPending(group, queueKey(topic.id, request.queueId))) return 'FENCED';
-    // A gateway knows a classic client only from its first heartbeat until it unregisters. Broadcasting queues have no
-    // owner to protect.
+    // A gateway knows one of RocketMQ's classic clients only from its first heartbeat until it unregisters, so its
+    // pulls may name no member. A broadcasting group allows that, because its queues have no owner to protect.
     if (request.member === '' && group.plan.strategy === 'broadcasting') return queue;
     return ownership(group, request.member, topic.id, request.queueId, request.epoch) ?? queue;
   }
@@ -232,6 +237,7 @@ export class PullService implements Lifecycle {
     );
   }
 
+  /** A group's retries and dead letters come from several topics, and each needs the permission to read its own. */
   #letterCheck({ session, request }: Waiter): ReadRange['refusalOf'] {
     const { access, state } = this.#context;
     if (ownerOfTopic(request.topic) === null || access.isUnrestricted(session)) return undefined;
@@ -263,7 +269,7 @@ export class PullService implements Lifecycle {
   #failed(waiter: Waiter, error: unknown): void {
     if (this.#isWithdrawn(waiter)) return;
     if (error instanceof LedgerError && error.code === 'OFFSET_OUT_OF_RANGE') {
-      // Retention truncated the log during the read. The second attempt is an ordinary pull below the minimum offset.
+      // Retention has trimmed the log during the read. The second attempt is an ordinary pull below the minimum offset.
       this.#try(waiter, true);
       return;
     }
@@ -284,7 +290,8 @@ export class PullService implements Lifecycle {
 
   #done(waiter: Waiter, queue: QueueState, read: ReadResult, last: boolean): void {
     const { request } = waiter;
-    // Skipping the message would lose a retry, and make a list of dead letters look complete.
+    // The reader may not get the next message. The pull fails, because skipping the message would lose a retry, and
+    // make a list of dead letters look complete.
     if (read.refusal && read.raw === null) {
       waiter.session.refuse(waiter.requestId, 'NO_PERMISSION', read.refusal);
       return;

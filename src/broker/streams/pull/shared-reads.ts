@@ -14,15 +14,16 @@ import type { Chosen, Gathering } from './pull-result.ts';
 
 /** A larger entry is worth a read of its own. */
 const MAX_ENTRY_BYTES = 16 * 1024;
-/** Its entries are verified in one turn of the event loop. */
+/** The most bytes of one read from the files: a *span*. Its entries are verified in one turn of the event loop. */
 const SPAN_BYTES = 1024 * 1024;
 /**
- * The gap that a span bridges. Between two batches of a queue, a quiet log has about one block for each other queue.
+ * Two wanted batches that are at most this far apart are read in one span. Between two batches of a queue, a quiet log
+ * has about one block for each other queue.
  */
 const GAP_BYTES = { min: 64 * 1024, perQueue: 4 * BLOCK_BYTES, max: SPAN_BYTES / 2 } as const;
 const MIN_SHARE_BYTES = 64 * 1024;
 
-/** As in Reader. */
+/** The methods of Reader (`reader.ts`) that shared reads use. */
 interface FileReads {
   readInto(into: Uint8Array, position: number): Promise<Uint8Array>;
   entry(position: number, sizeBytes: number): Promise<Uint8Array>;
@@ -43,22 +44,26 @@ const endOf = ({ position, sizeBytes }: Chosen): number => position + sizeBytes;
 export const isWorthSharing = ({ sizeBytes }: Chosen): boolean => sizeBytes <= MAX_ENTRY_BYTES;
 
 /**
- * Bytes that one read may have of its queue. With more, the entries of the other queues would leave the cache before
- * they are read.
+ * The bytes of its own queue after which a shared read ends. With more, the entries of the other queues would leave the
+ * cache before they are read.
  */
 export const shareBytesOf = ({ queues }: TopicState): number =>
   Math.max(MIN_SHARE_BYTES, CACHE_BYTES / 2 / queues.length);
 
 /**
- * Reads a backlog of small batches from the files once for all queues of its topic. The queues alternate in the log, so
- * the read for one of them passes over the next batches of all others. Those are verified and cached.
+ * Reads a backlog of small batches from the files once for all queues of its topic. `reader.ts` uses it for pops,
+ * because workers take their jobs from all queues. The queues alternate in the log, so the read for one of them passes
+ * over the next batches of all others. Those are verified and cached. With 16 queues, that spares 15 reads of the same
+ * bytes.
  */
 export class SharedReads {
   readonly #reader: FileReads;
   readonly #cache = new EntryCache();
+  /** The spans that are being read. A read that overlaps one waits for it, and then looks into the cache again. */
   readonly #running = new Map<Span, Promise<void>>();
   /**
-   * The cold slots bound their number. A span is mostly padding, and new memory for it would cost more than its read.
+   * Buffers of finished reads; the limit of concurrent cold reads bounds their number. A span is mostly padding, and
+   * new memory for it would cost more than its read.
    */
   readonly #idleBuffers: Uint8Array[] = [];
 
@@ -86,7 +91,10 @@ export class SharedReads {
     return chosen.length;
   }
 
-  /** Call it in a cold slot. @throws LedgerError REPAIRING, OFFSET_OUT_OF_RANGE */
+  /**
+   * Adds all chosen batches, from the cache or the files. Call it only in one of the reader's cold slots.
+   * @throws LedgerError REPAIRING, OFFSET_OUT_OF_RANGE
+   */
   async addAll(topic: TopicState, chosen: readonly Chosen[], gathering: Gathering): Promise<void> {
     for (let i = this.addCached(chosen, 0, gathering); i < chosen.length; i = this.addCached(chosen, i, gathering)) {
       const choice = chosen[i] as Chosen;
@@ -151,7 +159,10 @@ export class SharedReads {
     }
   }
 
-  /** Passes over damage like padding. The read that needs a damaged entry reports it. */
+  /**
+   * Caches the topic's small batches that lie in a span. Damaged bytes are passed over like padding: the read that
+   * needs a damaged entry reports it.
+   */
   #keep({ topicId, from }: Span, bytes: Uint8Array): void {
     for (let at = 0; at + ENTRY_HEADER_BYTES <= bytes.length;) {
       const magic = readU32(bytes, at + Entry.magic);

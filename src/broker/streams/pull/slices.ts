@@ -31,7 +31,7 @@ const MAX_OPENED_BYTES = 8 * 1024 * 1024;
  */
 const SHRUNK_BYTES = (MAX_OPENED_BYTES * 7) / 8;
 
-/** Bounds the header of an answer. */
+/** The most parts of an exact slice (`SliceRange.isExact`). Each part has a row in the header of the answer. */
 const MAX_EXACT_PARTS = 256;
 
 const ANY: BatchFilter = { tagHashes: [], sql: null };
@@ -47,6 +47,7 @@ export interface Part {
 export interface Slice {
   /** null: the whole batch, as it is stored. */
   readonly parts: readonly Part[] | null;
+  /** The uncompressed bodies from which the parts are written; null without parts. */
   readonly bodies: BodiesRegion | null;
   readonly sizeBytes: number;
   /** Number of wanted messages; all of them when the whole batch is sent without a filter. */

@@ -22,6 +22,7 @@ export class Waiter implements Deadline {
   offset: number;
   /** Time at which the filter first dropped messages; Infinity: not yet. */
   droppedMs = Number.POSITIVE_INFINITY;
+  /** The queueKey() of the queue at which it was last parked; −1 if it never was. */
   key = -1;
   dueMs = 0;
   slot = -1;
@@ -50,8 +51,9 @@ export class Waiter implements Deadline {
 }
 
 /**
- * Waiting pulls, by queue. An applied batch wakes only the pulls of its queue, at the end of the run of entries. All
- * time-outs share one timer. Pulls that exceed the budget of a turn stay parked until a later one.
+ * The parked pulls (long polling), by queue. An applied batch wakes only the pulls of its queue, when all entries of
+ * that turn are applied. All time-outs share one timer. If waking the pulls exceeds the budget of a turn, the rest stay
+ * parked until a later one.
  */
 export class Waiters {
   readonly #scheduler: Scheduler;
@@ -113,7 +115,7 @@ export class Waiters {
     if (this.#byQueue.has(key)) this.#grown.add(key);
   }
 
-  /** Wakes the pulls of all queues that grew, the oldest of a queue first. Called at the end of a run of entries. */
+  /** Wakes the pulls of all queues that grew, the oldest of a queue first. Called after entries were applied. */
   wakeGrown(): void {
     if (this.#grown.size === 0 || this.#isWakingGrown) return;
     this.#isWakingGrown = true;
@@ -131,8 +133,8 @@ export class Waiters {
   }
 
   /**
-   * Ends the wait of the pulls that are wanted. If many are parked, that can include pulls that arrive in the next
-   * turns.
+   * Ends the wait of the parked pulls for which `wanted` is true, as if their time were over. If many are parked, the
+   * work takes several turns, and can include pulls that arrive meanwhile.
    */
   wakeIf(wanted: (waiter: Waiter) => boolean): void {
     this.#scheduler.spawn(this.#wakeIf(wanted), { priority: 'apply' });

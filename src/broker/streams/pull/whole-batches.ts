@@ -11,9 +11,11 @@ export const wantsEveryMessage = ({ sql, tagHashes, only, hidden }: ReadRange): 
   sql === null && tagHashes.length === 0 && only === undefined && hidden === undefined;
 
 /**
- * A shortcut for the usual read: whole batches from the hot tail. Their units alone decide about it. A PullResult keeps
- * four more objects for each batch, which is most of the cost of messages that were sent one at a time.
- * @param length number of `units` @returns null if the read needs anything else
+ * A shortcut for the usual read of `reader.ts`: whole batches that are still in memory. Their units alone tell whether
+ * it applies. The general way, a PullResult, keeps four more objects for each batch, which is most of the cost of
+ * messages that were sent one at a time.
+ * @param length number of `units`
+ * @returns null if the read needs anything else
  */
 export function readWholeBatches(
   replica: Pick<ReplicaApi, 'readHot'>,
@@ -61,7 +63,7 @@ export function areWholeBatches(range: ReadRange, chosen: readonly Chosen[]): bo
   return wantsEveryMessage(range) && nextOffset <= end && !hasGapBefore(range, nextOffset);
 }
 
-/** The same shortcut for batches from the files. Each is copied as soon as it is read. */
+/** Like readWholeBatches(), for batches from the files. Each is copied as soon as it is read. */
 export function gatherWholeBatches(range: ReadRange, chosen: readonly Chosen[]): Gathering {
   const allBytes = chosen.reduce((sum, { sizeBytes }) => sum + sizeBytes - ENTRY_HEADER_BYTES, 0);
   const answer = new WholeBatches(range, chosen.length, allBytes);
