@@ -13,21 +13,26 @@ import { needsPreparing } from './keyed-pops.ts';
 const SLOW_MS = 30_000;
 
 /**
- * Collects the blocked keys of a group, queue by queue. Only the leader knows them, and only in queues that it has
- * served by key.
+ * Collects the blocked keys of a group, queue by queue: the ordering keys whose later messages wait behind one that
+ * fails or is slow. The description of a group, the health of a job queue and the metrics report them. Only the leader
+ * knows them, and only in queues that it has served by key.
  */
 export class BlockedKeySummary {
+  /** The numbers of the blocked keys, and of the messages that wait behind their first ones. */
   keys = 0;
   messages = 0;
   /**
-   * Messages behind excused ones, except in a full queue, where they stop other keys. They are no part of `messages`.
+   * Messages that wait behind an excused checkpoint. They are no part of `messages`, except in a full queue, where they
+   * stop other keys.
    */
   excused = 0;
   readonly #isExcused: (checkpoint: Checkpoint) => boolean;
+  /** Queues whose waiting room is full, mostly with blocked messages. The leader cannot look at their later keys. */
   #fullQueues = 0;
-  /** Those with the most messages so far, longest first. */
+  /** The keys with the most blocked messages so far, longest first. */
   #longest: BlockedKey[] = [];
 
+  /** @param isExcused whether it is intended that messages wait behind a checkpoint, such as that of a sleeping job */
   constructor(isExcused: (checkpoint: Checkpoint) => boolean = () => false) {
     this.#isExcused = isExcused;
   }

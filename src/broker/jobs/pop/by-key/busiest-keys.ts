@@ -16,6 +16,7 @@ import { KeyIndex } from './key-index.ts';
 /** Ordering keys can have 32 KB. */
 const MAX_KEY_CHARACTERS = 200;
 
+/** A key that may get into the list. `size` is the number of its unfinished messages. */
 interface Row {
   readonly queue: QueueState;
   readonly size: number;
@@ -24,13 +25,14 @@ interface Row {
 
 interface Counted {
   rows: Row[];
+  /** All keys with unfinished messages, and the unfinished messages whose keys the leader has not read. */
   keyCount: number;
   unread: number;
 }
 
 /**
- * Lists the ordering keys with the most unfinished messages. The index has only hashes, so each key is read from its
- * oldest message.
+ * Answers `groupKeys`, which shows an operator the ordering keys with the most unfinished messages, and why they wait.
+ * The index has only hashes, so the text of each listed key is read from its oldest message.
  */
 export class BusiestKeys {
   readonly #context: BrokerContext;
@@ -78,7 +80,7 @@ export class BusiestKeys {
     return { ...counted, rows: busiest(counted.rows) };
   }
 
-  /** A message that cannot be read costs the row its key and its age, but not the list. */
+  /** Adds the key's text and the age of its oldest message. If that message cannot be read, the row lacks both. */
   async #named({ queue, listed }: Row): Promise<ListedKey> {
     const { replica, scheduler, state } = this.#context;
     if (scheduler.shouldYield()) await scheduler.pause('request');

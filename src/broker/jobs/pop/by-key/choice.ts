@@ -10,7 +10,10 @@ export const MAX_SPAN = 4_096;
 /** Whether the job of a checkpoint may share a delivery with others (../serving/joined-retries.ts). */
 export type MayJoin = (checkpoint: Checkpoint) => boolean;
 
-/** Messages of one queue that are reserved for one delivery. */
+/**
+ * Messages of one queue that are reserved for one delivery. ../serving/attempts.ts reads them, drops those that do not
+ * fit into the answer, and proposes the entry that delivers the rest.
+ */
 export interface Choice {
   readonly queue: QueueState;
   /** Ascending; may be empty. */
@@ -19,7 +22,7 @@ export interface Choice {
   readonly best: number;
   /** Messages whose pending acknowledgements must have succeeded before these are delivered. */
   readonly after: readonly number[];
-  /** The checkpoint of each message, if they are retries that join. Otherwise empty. */
+  /** The checkpoint of each message, if they are retries that share a delivery. Otherwise empty. */
   readonly retries: readonly Checkpoint[];
   /** False once a reset, or a change of leader or of the group's limit, has made the choice void. */
   isValid(): boolean;
@@ -48,7 +51,10 @@ export function plainChoice(queue: QueueState, popped: PopQueue, count: number, 
   };
 }
 
-/** A choice from the offers of an index: messages that wait, retries that join, or those of one checkpoint. */
+/**
+ * A choice from the offers of a key index. It has jobs of one kind: messages that wait for their first delivery,
+ * retries that share a delivery, or messages of one checkpoint.
+ */
 export class KeyChoice implements Choice {
   readonly queue: QueueState;
   readonly #index: KeyIndex;
@@ -57,6 +63,7 @@ export class KeyChoice implements Choice {
   readonly #mayJoin: MayJoin;
   /** In the order of their choice, each with the ticket that its key had before. */
   #jobs: (readonly [job: Job, ticket: number])[] = [];
+  /** The lowest and the highest offset that was chosen. */
   #low = Number.POSITIVE_INFINITY;
   #high = Number.NEGATIVE_INFINITY;
 

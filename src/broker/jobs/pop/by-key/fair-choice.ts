@@ -16,19 +16,24 @@ export interface Bid {
   readonly mayJoin: MayJoin;
 }
 
-/** Its answer can have no other queue. */
+/** Whether the job needs a command that delivers one checkpoint again. Its answer can then have no other queue. */
 const comesAlone = ({ offer, mayJoin }: Bid): boolean => offer.checkpoint !== null && !mayJoin(offer.checkpoint);
 
 export const byBid = ({ offer: a }: Bid, { offer: b }: Bid): number => byOffer(a, b);
 
 /**
- * Shares out the places of one pop: each goes to the key that then has the fewest jobs in progress, in whichever queue.
+ * Chooses the jobs for one pop of a fair group. The pop has `places` for jobs. Each goes to the key that then has the
+ * fewest jobs in progress, in whichever queue.
  *
  * One answer cannot hold any mix of jobs. It has a limited number of queues, the messages of a queue lie near each
  * other, and they have had equal attempts. A job that does not fit is passed over, and the next pop begins with it. Its
- * place goes only to a key that has no more jobs in progress than the last one that was due a place. Otherwise it
- * stays empty: a flood, whose jobs always fit together, would get the places of all other keys.
- * @param bids made in this turn, at least one @returns a choice for each queue, that of the best bid first
+ * place goes only to a key that has no more jobs in progress than the last one that was due a place. Otherwise it stays
+ * empty: a flood of one key, whose jobs always fit together, would get the places of all other keys.
+ *
+ * For example, a pop has 3 places, key A has 1,000 jobs, and key B has one that does not fit with A's. The places are
+ * due to A, B and A. The pop gets 2 jobs of A, and B's place stays empty.
+ * @param bids made in this turn, at least one
+ * @returns a choice for each queue, that of the best bid first
  */
 export function chooseFairly(
   bids: readonly Bid[],
@@ -40,9 +45,11 @@ export function chooseFairly(
   for (const bid of bids) open.add(bid);
   const hasOneQueue = comesAlone(open.first as Bid);
   const choices = new Map<QueueState, KeyChoice>();
+  // These jobs are chosen until the loop ends, so that their indexes offer the next ones.
   const passed: (readonly [KeyIndex, Job, ticket: number])[] = [];
   const passedKeys = new Set<Key>();
   let taken = 0;
+  // The jobs in progress of the last key that was due a place.
   let level = 0;
   for (let bid = open.first; bid !== undefined && taken < places; bid = open.first) {
     const { queue, index, filter, offer } = bid;

@@ -9,7 +9,7 @@ const NEXT = 3;
 
 /** The waiting messages of one key, in the order of their offsets. */
 export class KeyFifo {
-  /** Or another id, if a listed key has the same hash (own-keys.ts). */
+  /** The hash of the key, or another id if a key with its own limit has the same hash (own-keys.ts). */
   readonly hash: number;
   /** Infinity if the FIFO is empty. */
   head: number = END;

@@ -11,7 +11,10 @@ const READ_BYTES = 2 * 1024 * 1024;
 /** The index serves all consumers of a group, so its reads do not depend on the connection of one. */
 const NO_SESSION = { closed: false, congested: false } as const;
 
-/** Reads a start of these messages. @param only ascending, and not empty */
+/**
+ * Reads messages to learn their ordering keys. The read may end before the last of them.
+ * @param only their offsets: ascending, and not empty
+ */
 export async function readForKeys(
   reader: Reader,
   queue: QueueState,

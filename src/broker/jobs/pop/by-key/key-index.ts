@@ -29,18 +29,21 @@ const ORDERED_MS = 10_000;
 /** Jobs that one call of advance() makes due. After a pause, the time of all retries can be over. */
 const DUE_AT_ONCE = 256;
 
-/** The jobs that one pop may get. */
+/** The jobs that one pop may get: none of the `skipped` checkpoints, and with `onlyRetries` no new message. */
 export interface JobFilter {
   readonly skipped: Skipped;
   readonly onlyRetries: boolean;
 }
 
-/** The best job of a queue. Its tenant is its key, or all jobs without one. */
+/**
+ * The job that a queue would deliver next. Its *tenant* is the unit that fairness serves: the job's key, or all jobs
+ * without a key together (keyless-tenant.ts).
+ */
 export interface Offer extends Omit<Job, 'state'> {
   /** The jobs that its tenant has in progress. */
   readonly inProgress: number;
   readonly tenantTicket: number;
-  /** That of its key. For jobs without one, it lets their queues rotate. */
+  /** The ticket of its key in this queue. Jobs without a key have one tenant, and this lets their queues rotate. */
   readonly ticket: number;
 }
 
@@ -56,8 +59,8 @@ const byPlace = (a: Key, b: Key): number => a.rank - b.rank || a.order - b.order
 let lastTicket = 0;
 
 /**
- * The ordering keys of one queue's unfinished messages. This is only the leader's memory, and apply keeps it up to
- * date.
+ * The ordering keys of one group's unfinished messages in one queue. Pops with order by key or fairness ask it which
+ * job may start next (keyed-pops.ts has the overview). This is only the leader's memory, and apply keeps it up to date.
  *
  * A message whose key is known is either in the FIFO of its key, or a `Job` (key.ts). The keys of checkpoints are read
  * first, and nothing is offered before all are known. Those of waiting messages are then read in the order of the
@@ -71,15 +74,18 @@ let lastTicket = 0;
 export class KeyIndex implements QueueWatcher {
   expectsTakesTo = 0;
   readonly #queue: PopQueue;
+  /** By hash. A key is removed when it has no unfinished message, and its rate has recovered. */
   readonly #keys = new Map<number, Key>();
   readonly #fifos = new KeyFifos();
+  /** By offset. A job is removed when it is finished, or goes back into its FIFO. */
   readonly #jobs = new Map<number, Job>();
-  /** Messages of checkpoints whose keys are unread or in doubt, and the offset from which waiting ones are unread. */
+  /** The messages whose keys must be read before any offer: those in checkpoints, and those with a doubtful id. */
   readonly #unreadStarted = new OffsetRuns();
+  /** The keys of the waiting messages before this offset are read. */
   #readTo = 0;
   /**
-   * Ids that may stand for other keys since the list of own limits has changed. Their FIFOs are searched from an offset
-   * on, and the messages in them count as unread again.
+   * Ids of keys that may stand for other keys now, because the list of keys with their own limits has changed
+   * (own-keys.ts). Their FIFOs are searched from #doubtfulFrom on, and the messages in them count as unread again.
    */
   readonly #doubtful = new Set<number>();
   #doubtfulFrom = 0;
@@ -90,20 +96,22 @@ export class KeyIndex implements QueueWatcher {
   readonly #ready = new SortedList(byPlace);
   readonly #retrying = new SortedList(byPlace);
   /**
-   * The keys that wait for their rate, and those that are only kept for it. Their rank is the log time at which that
-   * ends.
+   * The keys that wait for their rate, and the keys without messages whose rate has not recovered yet. Their rank is
+   * the log time at which that wait ends.
    */
   readonly #timed = new SortedList(byPlace);
-  /** The keys that rest, or have too many retries, even if none of their jobs waits. */
+  /** The keys that a handler has backed off, or that have too many retries, even if none of their jobs waits. */
   readonly #stopped = new Set<Key>();
   readonly #rates: KeyRates;
   /** Chosen jobs that do not count towards the rate. */
   readonly #exempt = new WeakSet<Job>();
   #rule: Rule;
+  /** The seals at which some keys of this queue must wait. */
   #barriers: readonly Barrier[] = [];
   /** null: the group is not fair. */
   #keyless: KeylessTenant | null;
   readonly #held: Record<RuleSource, number> = { common: 0, own: 0, paused: 0 };
+  /** Log time until which each key keeps its order (ORDERED_MS). */
   #orderedUntilMs = Number.NEGATIVE_INFINITY;
   /** The log time up to which the states of the jobs are right. */
   #nowMs: number;
@@ -139,6 +147,7 @@ export class KeyIndex implements QueueWatcher {
     return this.#rule;
   }
 
+  /** Adopts the order and the limits with which a pop is served. */
   #follow({ byKey, perKey: limit }: ServedRequest): void {
     if (byKey !== undefined) this.#orderedUntilMs = this.#nowMs + ORDERED_MS;
     const isOrdered = this.#nowMs < this.#orderedUntilMs;
@@ -174,7 +183,7 @@ export class KeyIndex implements QueueWatcher {
     for (const [id, key] of this.#keys) key.own = ownKeys.limits.get(id);
   }
 
-  /** Call it before the index is asked for offers. */
+  /** Sets the seals at which keys must wait. Call it before the index is asked for offers. */
   stopAt(barriers: readonly Barrier[]): void {
     const old = this.#barriers;
     if (
@@ -202,8 +211,8 @@ export class KeyIndex implements QueueWatcher {
   }
 
   /**
-   * Notes what time alone has changed. If that is much, the index stops at an earlier time, which only holds keys back
-   * for longer.
+   * Makes the jobs due whose invisible time is over, and the keys ready whose rate has recovered. After DUE_AT_ONCE
+   * jobs, the index stays at an earlier time until the next call. That only holds keys back for longer.
    */
   advance(logTimeMs: number): void {
     if (logTimeMs <= this.#nowMs) return;
@@ -284,7 +293,10 @@ export class KeyIndex implements QueueWatcher {
     if (!this.#unreadStarted.has(offset)) this.#unreadStarted.add(offset, offset + 1);
   }
 
-  /** Call it for a start of the result of unread(), in order. The messages may have moved on since. */
+  /**
+   * Records the key of a message. Call it for the offsets from unread(), in their order; the last ones may be left out.
+   * The messages may have been delivered or finished during the read.
+   */
   learn(offset: number, hash: number): void {
     if (this.#unreadStarted.delete(offset)) this.#assign(offset, hash);
     else if (offset >= this.#readTo && this.#queue.waiting.has(offset)) {
@@ -359,11 +371,15 @@ export class KeyIndex implements QueueWatcher {
     return this.#rule.isOrdered || this.#stopped.size > 0;
   }
 
-  /** In a fair group, the next job of the key that is next. Else the oldest waiting message whose key is free. */
+  /**
+   * In a fair group, the next job of the key whose turn it is. Otherwise the oldest waiting message whose key is free.
+   * It reserves nothing: choose() does.
+   */
   offer(filter: JobFilter): Offer | null {
     if (!this.knowsStarted) return null;
     const keys = filter.onlyRetries ? this.#retrying : this.#ready;
-    // Its place in the lists ignores the other queues.
+    // The lists rank the jobs without a key by this queue alone, but their tenant has jobs in all queues. So their
+    // offer is made separately.
     const keyless = this.#keyless === null ? undefined : this.#keys.get(NO_KEY);
     const best = this.#offerOf(
       keys.find((key) => key !== keyless && this.#nextOf(key, filter) !== undefined),
@@ -412,7 +428,7 @@ export class KeyIndex implements QueueWatcher {
     return job;
   }
 
-  /** The job will not run: the filter rejects it, or it has expired. */
+  /** Spares a chosen job the charge to its key's rate. It will not run: the filter rejects it, or it has expired. */
   exempt(job: Job): void {
     this.#exempt.add(job);
   }
@@ -471,7 +487,10 @@ export class KeyIndex implements QueueWatcher {
     }
   }
 
-  /** Number of a checkpoint's messages that may be delivered again together, in order by key. */
+  /**
+   * For order by key: how many of a checkpoint's messages, from its start, are each the oldest of their key. Only these
+   * may be delivered again now.
+   */
   firstsIn(checkpoint: Checkpoint, minOffset: number): number {
     if (!this.knowsStarted) return 0;
     const isFirst = (job: Job | undefined): boolean => job !== undefined && (job.key.isKeyless || this.#isFirst(job));
@@ -583,6 +602,7 @@ export class KeyIndex implements QueueWatcher {
     this.#file(key);
   }
 
+  /** Puts a key into the list that fits its state. Call it after each change of the key. */
   #file(key: Key): void {
     const nowMs = this.#nowMs;
     const isFair = this.#rule.limit !== undefined;
@@ -636,8 +656,8 @@ export class KeyIndex implements QueueWatcher {
 }
 
 /**
- * A late renewal also places a chosen job. It has the time of the earlier delivery, and a charge at that time would
- * grant a second burst.
+ * Whether a checkpoint is the new delivery of a chosen job. A late renewal of the job's earlier delivery also makes a
+ * checkpoint. That has the time of the earlier delivery, and a charge at that time would grant a second burst.
  */
 function delivers({ isHeld, delivery }: Checkpoint, chosen: Job): boolean {
   return isHeld && delivery.sinceMs >= (chosen.checkpoint?.invisibleUntilMs ?? 0);

@@ -6,13 +6,16 @@ import { OwnKeys } from './own-keys.ts';
 type Rate = LimitShare['limit'];
 
 /**
- * The rate of each key in a queue. Unlike a group's rate, it is not replicated. So a new index assumes that every key
- * has used its whole allowance at the queue's last delivery: a change of leader then grants no second burst.
+ * Counts deliveries towards the rate limit of each ordering key, for the key index of one queue. A *bucket* records how
+ * much of its rate a key has used.
+ *
+ * Unlike a group's rate, this is not replicated. So a new index assumes that every key has used its whole allowance at
+ * the queue's last delivery: a change of leader then grants no second burst.
  */
 export class KeyRates {
-  /** The bucket of the keys that have none of their own. null: there is no rate. */
+  /** The bucket that stands in for a key until its first charge. null: there is no common rate. */
   #initial: LimitShare | null;
-  /** The same for each key with its own limit, by its id. */
+  /** The bucket that stands in for each key with its own limit, by the key's id. */
   #initialOfOwn: ReadonlyMap<number, LimitShare | null>;
   /** Deliveries up to this log time may have been charged to another rate, or to none. */
   #changedMs: number;
@@ -45,7 +48,7 @@ export class KeyRates {
     if (deliveredMs > this.#changedMs) key.bucket?.undoCharge(deliveredMs);
   }
 
-  /** Each bucket stays as full as it is, as for a group's rate. */
+  /** Adopts new rates. Each bucket stays as full as it is, so that the change grants no burst. */
   change(limit: KeyLimit | undefined, keys: Iterable<Key>, logTimeMs: number): void {
     const changed = (old: LimitShare | null, rate: Rate | null): LimitShare | null => {
       if (old?.limit.messages !== rate?.messages || old?.limit.perMs !== rate?.perMs) this.#changedMs = logTimeMs;

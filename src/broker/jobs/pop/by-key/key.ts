@@ -49,7 +49,7 @@ export class Key {
   readonly fifo: KeyFifo;
   /** undefined: the key is served like all others. */
   own: LimitOfKey | undefined;
-  /** The offsets of its jobs, and of those that are due. */
+  /** The offsets of its jobs, which are the messages that have left the FIFO, and of the jobs that are due. */
   readonly started: SortedOffsets = new SortedOffsets();
   readonly due: SortedOffsets = new SortedOffsets();
   /** The due jobs that go before those of all other keys; null: none so far. */
@@ -67,7 +67,7 @@ export class Key {
   bucket: LimitShare | null = null;
   /** Rises when it is served. So the key with the lowest number has waited longest. */
   ticket: number;
-  /** The list of the index that has it, and the numbers by which it is sorted there. */
+  /** The list of KeyIndex that has this key, and the numbers by which it is sorted there: `rank`, then `order`. */
   list: SortedList<Key> | null = null;
   rank = 0;
   order = 0;
@@ -75,7 +75,7 @@ export class Key {
   offersRetry = false;
   /** The head of its FIFO is behind a seal, before which the key may have unfinished messages in another queue. */
   isBarred = false;
-  /** Its part of KeyIndex.held. */
+  /** The messages that this key adds to KeyIndex.held, and the rule under which they count there. */
   heldCount = 0;
   heldBy: RuleSource = 'common';
 
@@ -144,7 +144,7 @@ export class Key {
 
   /**
    * Why the key may start no job now; null if it may.
-   * @param bucket its own, or the one that stands in for it
+   * @param bucket what the key has used of its rate (KeyRates.bucketOf())
    */
   waitReason({ isOrdered, limit }: Rule, bucket: LimitShare | null, logTimeMs: number): WaitReason | null {
     if (this.isKeyless) return null;

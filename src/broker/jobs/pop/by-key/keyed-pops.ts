@@ -60,7 +60,7 @@ const ANY_JOB = { skipped: NO_IDS, onlyRetries: false } as const;
 /** `pick`: waiting messages can be delivered. `prepare`: KeyedPops.prepare() may find some. */
 export type KeyedStep = 'pick' | 'prepare';
 
-/** A queue of a group, and its cursor. */
+/** A queue of a group. `from` is the group's cursor there. */
 interface Source {
   readonly group: string;
   readonly queue: QueueState;
@@ -90,8 +90,8 @@ export function firstToPrepare(queue: QueueState, popped: PopQueue | undefined, 
 }
 
 /**
- * Whether a queue has more messages or keys than the leader has room for. The few places that deliveries free do not
- * change that.
+ * For the diagnosis: whether a queue has more messages or keys than the leader has room for, so that fairness cannot
+ * see its later keys. A queue whose deliveries have just freed a little room still counts.
  */
 export function isOutOfRoom(queue: QueueState, popped: PopQueue, room: WaitingRoom): boolean {
   const index = KeyIndex.of(popped);
@@ -121,12 +121,15 @@ export function countHeldByKeys(
   return index.held;
 }
 
-/** Reads keys, and chooses among the messages that wait. */
+/**
+ * Reads keys into the indexes, and chooses among the messages that wait. It serves ../serving/attempts.ts and
+ * LookAhead.
+ */
 export class KeyedPops {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
   readonly #reader: Reader;
-  /** By topic id, queue id and group. */
+  /** The running calls of prepare(), by topic id, queue id and group. */
   readonly #preparing = new Map<string, Promise<void>>();
 
   constructor(context: BrokerContext, commands: PendingCommands, reader: Reader) {
@@ -136,8 +139,8 @@ export class KeyedPops {
   }
 
   /**
-   * Does one bounded piece of work, or waits for the one that runs: moves the cursor unless keys are still unread, and
-   * reads keys.
+   * Does one bounded piece of the work that lets an index offer jobs: it moves the cursor unless keys are still unread,
+   * and then reads keys. If a piece is running for this group and queue, it waits for that one instead.
    * @throws LedgerError FENCED, TOO_MANY, and the errors of reads and proposals
    */
   prepare(source: Source, request: ServedRequest): Promise<void> {
@@ -221,8 +224,8 @@ export class KeyedPops {
   }
 
   /**
-   * For a pop without fairness. Call it in the turn in which the step `pick` was found, or an earlier choice was still
-   * valid.
+   * Chooses waiting messages for a pop without fairness. Call it in the turn in which the search has found the step
+   * `pick`, or in which an earlier choice was still valid.
    */
   choose(source: Source, request: ServedRequest, maxMessages: number): Choice {
     const popped = this.#popped(source) as PopQueue;
@@ -263,8 +266,9 @@ export class KeyedPops {
   }
 
   /**
-   * Keeps the indexes of a fair group across takes that are about to be proposed. Otherwise each take would cost a read
-   * of the keys of all jobs in progress. Keys that the answer lacks are read as usual.
+   * For a fair group that takes jobs in the write group of their sends. Such a take would remove the queue's index, and
+   * a new index would have to read the keys of all jobs in progress. This keeps the indexes, and gives them the new
+   * keys from the pop's answer. Keys that the answer lacks are read as usual.
    * @returns the function that ends the attempt in place of `done`
    */
   followTakes(group: string, takes: readonly Take[], done: Done): Done {

@@ -2,19 +2,19 @@ import type { KeyLimit } from '../../../../protocol/operations/group-controls.ts
 import type { PopQueue, QueueWatcher } from '../state/pop-queue.ts';
 import type { Job, Key } from './key.ts';
 
-/** A limit belongs to one group and topic, and is another object after each change. */
+/** One tenant for each group and topic. Their KeyLimit identifies them, and is replaced at each change. */
 const TENANTS = new WeakMap<KeyLimit, KeylessTenant>();
 
 /**
- * The jobs without a key in all queues of a fair group's topic. They are served as one key, or each queue would get a
- * share.
+ * The jobs without an ordering key in all queues of a fair group's topic. Fairness serves them together as one key.
+ * Otherwise, in a topic with 8 queues, they would get as many turns as 8 keys.
  */
 export class KeylessTenant {
-  /** As that of a key. */
+  /** Rises when one of these jobs is chosen, like the ticket of a key. */
   ticket = 0;
   /** The queues that have such jobs in progress, each with the index that counts them. */
   readonly #busy = new Map<PopQueue, { readonly index: QueueWatcher; readonly key: Key }>();
-  /** The ticket before each choice. */
+  /** The tenant's ticket before each job was chosen, for released(). */
   readonly #ticketsBefore = new WeakMap<Job, number>();
 
   static of(limit: KeyLimit | undefined): KeylessTenant | null {

@@ -19,10 +19,10 @@ interface Parts {
   readonly parked: ParkedPops;
 }
 
-/** A fair group on one topic. */
+/** A fair group on one topic, whose new messages are read for their keys. */
 interface Follower {
   readonly topic: TopicState;
-  /** Its last pop, widened to all queues, and the monotonic time of that. */
+  /** The group's last pop, widened to all queues, and the monotonic time of that pop. */
   request: ServedRequest;
   poppedMs: number;
   isRunning: boolean;
@@ -31,13 +31,15 @@ interface Follower {
 }
 
 /**
- * Reads the keys of fair groups up to the end of each queue. A flood is always ready, so pops alone would never look
- * behind it.
+ * Reads the keys of fair groups in the background, up to the end of each queue. A pop reads further keys only if no
+ * known key has a job that may start. So after a million jobs of one key, pops alone would not find the one job of
+ * another key until the million had started.
  */
 export class LookAhead {
   readonly #parts: Parts;
-  /** By topic id and group. */
+  /** By topic id and group. An entry stays until forgetGroup(), forgetTopic() or the end of the leadership. */
   readonly #followers = new Map<number, Map<string, Follower>>();
+  /** The followed topics that got messages in the entries that are being applied. */
   readonly #grown = new Set<number>();
 
   constructor(parts: Parts) {
@@ -105,7 +107,7 @@ export class LookAhead {
     return sources.filter(({ queue }) => (resting.get(queue.queueId) ?? nowMs) <= nowMs);
   }
 
-  /** A pop that finds no job prepares the queue itself, and so reports an error that lasts. */
+  /** Errors are not reported here. If one lasts, a pop that finds no job meets it, and tells its client. */
   async #prepare({ request, resting }: Follower, source: PopSource): Promise<void> {
     const { context, keyed, parked } = this.#parts;
     const { group, queue } = source;

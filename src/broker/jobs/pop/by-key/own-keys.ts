@@ -21,6 +21,7 @@ export type LimitOfKey = KeyLimit & { readonly isPaused: boolean };
 /** 30 bits, which V8 stores without an object. */
 const hashOf = (bytes: Uint8Array, from: number, to: number): number => shortCrc32(bytes, from, to) >>> 2;
 
+/** Gives ordering keys their ids. The *listed* keys are those with their own limit or pause (`KeyLimit.ofKeys`). */
 export class OwnKeys {
   static readonly #none = new OwnKeys();
   /** A KeyLimit is another object after each change. */

@@ -18,8 +18,12 @@ export const isLimitedByKey = ({ byKey, perKey }: ServedRequest): boolean =>
   byKey !== undefined || hasKeyAmounts(perKey);
 
 /**
- * When a whole queue moves, a loan enforces the common limit of its keys, and does not wait for retries. The own limit
- * of a single key needs the seal instead: under a loan, all keys would wait for the backlog of that one key.
+ * Whether a pop must wait at a seal. A pop with an order always must. Without one, only the limits of keys matter,
+ * because a key that has moved could exceed them with jobs in both its old queue and its new one.
+ *
+ * When a whole job queue moves (the purpose is not `order`), a loan enforces the common limit of its keys, and does not
+ * wait for retries. The own limit of a single key needs the seal instead: under a loan, all keys would wait for the
+ * backlog of that one key.
  */
 function stopsAt({ purpose }: Seal, request: ServedRequest): boolean {
   if (request.ordered || request.byKey !== undefined) return true;
@@ -39,7 +43,7 @@ export interface Barrier {
 }
 const NO_BARRIERS: readonly Barrier[] = [];
 
-/** Oldest first. */
+/** The seals that hold a pop back in one queue, oldest first. */
 export function barriersFor(
   seals: Seals,
   topicId: number,
@@ -76,7 +80,8 @@ export function inOrder(asked: PopRequest, order: GroupOrder | undefined): PopRe
   // Unless a consumer handles the messages of a delivery one after the other, order by queue needs a delivery for each.
   if (order === 'queue')
     return asked.ordered && byKey === undefined ? asked : { ...plain, ordered: true, maxMessages: 1 };
-  // If it does, a failing message would hold up the other keys of its delivery.
+  // A consumer that does so gets one message at a time by key, unless it names a number: a failing message would hold
+  // up the other keys of its delivery.
   const maxMessages = byKey?.maxMessages ?? (asked.ordered ? 1 : asked.maxMessages);
   return { ...plain, ordered: false, maxMessages, byKey: { maxMessages } };
 }

@@ -1,6 +1,9 @@
 import { placeIn } from '../../../../base/sorted.ts';
 
-/** A set of offsets in one array. Moving 30,000 numbers takes a few microseconds, so it needs no tree. */
+/**
+ * The offsets of one key's jobs (key.ts), as a set in one sorted array. Moving 30,000 numbers takes a few microseconds,
+ * so it needs no tree.
+ */
 export class SortedOffsets {
   readonly #offsets: number[];
 

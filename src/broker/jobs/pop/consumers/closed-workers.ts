@@ -28,12 +28,12 @@ interface Connection {
 }
 
 /**
- * The setting releaseOnCloseMs: ends the reservations of a worker whose connection has closed, unless it connects again
- * in time.
+ * The setting releaseOnCloseMs: makes the jobs of a worker visible again early if its connection has closed, unless it
+ * connects again in time. Other workers then need not wait for the whole invisible time after a crash.
  *
- * A reservation ends as if its time were over. So the next pop counts an attempt and a death, and a job that crashes
- * its workers becomes a dead letter (`../serving/redelivery.ts`). The leader tracks each job's worker in memory. An
- * untracked job keeps its whole reservation.
+ * The delivery ends as if its time were over. So the next pop counts an attempt and a death, and a job that crashes its
+ * workers becomes a dead letter (`../serving/redelivery.ts`). The leader tracks each job's worker in memory. An
+ * untracked job stays invisible for its whole time.
  */
 export class ClosedWorkers {
   readonly #parts: Parts;
@@ -118,7 +118,10 @@ export class ClosedWorkers {
   }
 }
 
-/** In doubt they are: that delays a job, whereas the other mistake runs it twice. */
+/**
+ * Whether two connections may come from one process. In doubt they do: that delays a job, whereas the other mistake
+ * runs it twice.
+ */
 function mayBeOneClient(a: Connection, b: Connection): boolean {
   return a.instance === null || b.instance === null || a.instance === b.instance;
 }

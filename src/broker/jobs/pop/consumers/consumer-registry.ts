@@ -27,6 +27,7 @@ export class KnownConsumer {
   kind: PopConsumerKind = 'manual';
   /** Unlike other `push` consumers, it fetches nothing ahead, and sends no pop while it works. */
   isHttp = false;
+  /** The topics that it pops, up to MAX_LISTED_TOPICS. A topic is removed when its consumer says that it closes. */
   readonly topics = new Set<string>();
   isOrdered = false;
   /** The orders that it has asked for, by topic (worker-orders.ts). */
@@ -38,10 +39,11 @@ export class KnownConsumer {
   hasPoppedAgain = false;
   /** Without a further sign of life, it is listed until then. */
   presentUntilMs = 0;
+  /** Numbers of messages: those that it got, has acknowledged, and still had when their invisible time ended. */
   delivered = 0;
   acknowledged = 0;
   expired = 0;
-  /** When the first of them was counted. */
+  /** When the first expired message was counted. */
   expiredMs = 0;
   /** First attempts that have failed since its last acknowledgement. */
   readonly failures: Streak = new Streak();
@@ -75,7 +77,8 @@ export class KnownConsumer {
 }
 
 /**
- * The pop consumers of each group, and which of them has each delivery. This is only the leader's memory: a new leader
+ * The pop consumers of each group, and which of them has each delivery. Operators see them in the description of a
+ * group, and a redelivery asks whether the last consumer has died. This is only the leader's memory: a new leader
  * learns of a consumer with its next pop or renewal, and of its deliveries when it renews them.
  */
 export class ConsumerRegistry {
@@ -84,6 +87,7 @@ export class ConsumerRegistry {
   readonly #clock: Pick<Clock, 'monotonicMs'>;
   /** By group, then by connection, or by the id that a gateway has given. */
   readonly #byGroup = new Map<string, Map<Session | string, KnownConsumer>>();
+  /** The consumer of each delivery. An entry goes with the last checkpoint of its delivery. */
   #holders = new WeakMap<DeliveryState, KnownConsumer>();
   #size = 0;
   #sweepMs = 0;
@@ -92,7 +96,7 @@ export class ConsumerRegistry {
     this.#clock = clock;
   }
 
-  /** Notes a pop. */
+  /** Records a pop, and returns its consumer. */
   popped(session: Session, request: PopRequest, maxWaitMs: number): KnownConsumer {
     const { group, topic, waitMs, ordered, consumer: said } = request;
     const nowMs = this.#clock.monotonicMs();
@@ -111,7 +115,7 @@ export class ConsumerRegistry {
     return consumer;
   }
 
-  /** Notes a worker's renewal. While all its handlers are busy, that is all that a new leader hears of it. */
+  /** Records a worker's renewal. While all its handlers are busy, that is all that a new leader hears of it. */
   working(session: Session, group: string, topic: string): void {
     const known = this.#byGroup.get(group)?.get(session);
     const consumer = known ?? this.#add(group, session, '');
@@ -123,7 +127,7 @@ export class ConsumerRegistry {
     this.#expect(consumer, 0);
   }
 
-  /** The same for a worker over HTTP. @returns undefined if the renewal is from none */
+  /** Records the renewal of a worker over HTTP. @returns undefined if the renewal is from another kind of consumer */
   workingOverHttp({ group, topic, httpWorker }: PopRenewRequest): KnownConsumer | undefined {
     if (httpWorker === undefined) return undefined;
 
@@ -137,7 +141,7 @@ export class ConsumerRegistry {
     return consumer;
   }
 
-  /** Notes a delivery. */
+  /** Records that the consumer has the messages of a checkpoint now. */
   delivered(consumer: KnownConsumer, queue: PopQueue, checkpoint: Checkpoint, invisibleMs: number): void {
     consumer.delivered += checkpoint.left;
     consumer.hasPoppedAgain = false;
@@ -148,7 +152,7 @@ export class ConsumerRegistry {
   }
 
   /**
-   * Notes that a consumer keeps a message for longer.
+   * Records that a consumer has extended the invisible time of a message.
    * @param holder of the delivery before the change; undefined if an earlier leader made it
    */
   kept(
@@ -164,7 +168,7 @@ export class ConsumerRegistry {
     this.#expect(consumer, invisibleMs);
   }
 
-  /** Notes that the invisible time of some messages has ended while the consumer held them. */
+  /** Records that the invisible time of some messages has ended while the consumer held them. */
   expired(consumer: KnownConsumer, count: number): void {
     if (consumer.expired === 0) consumer.expiredMs = this.#clock.monotonicMs();
     consumer.expired += count;
@@ -195,6 +199,7 @@ export class ConsumerRegistry {
     return true;
   }
 
+  /** Whether the consumer has a suspect, or is about to get one. It then gets no second one. */
   holdsSuspect(consumer: KnownConsumer, logTimeMs: number): boolean {
     if (consumer.isGettingSuspect || consumer.suspect === null) return consumer.isGettingSuspect;
     const { queue, offset } = consumer.suspect;
@@ -219,7 +224,7 @@ export class ConsumerRegistry {
     return [...(this.#byGroup.get(group)?.values() ?? [])].filter((consumer) => consumer.isPresent(nowMs));
   }
 
-  /** Like of(), with the workers that are connected but silent. */
+  /** The present consumers, and also the workers that are connected but silent, such as paused ones. */
   withPaused(group: string): KnownConsumer[] {
     const nowMs = this.#clock.monotonicMs();
     return [...(this.#byGroup.get(group)?.values() ?? [])].filter(
@@ -266,6 +271,7 @@ export class ConsumerRegistry {
     if (isSuspect(delivery.deaths)) consumer.suspect = { queue, offset: baseOffset };
   }
 
+  /** Lists the consumer as present for this time, and for the usual silence after it. */
   #expect(consumer: KnownConsumer, withinMs: number): void {
     consumer.presentUntilMs = Math.max(
       consumer.presentUntilMs,

@@ -13,7 +13,7 @@ type Claimant = Session | string;
 
 interface Claim {
   filter: Filter;
-  /** With the monotonic ms at which each is taken for gone. */
+  /** The consumers that pop with this filter, each with the monotonic ms from which it counts as gone. */
   readonly claimants: Map<Claimant, number>;
 }
 
@@ -21,11 +21,12 @@ interface Claim {
  * The filter with which each group pops each topic. A consumer acknowledges what its filter rejects, so two with
  * different filters would discard each other's messages. The first filter holds until its last consumer is gone.
  *
- * This is only the leader's memory. So a consumer says if it was refused, and a new leader gives the others time to
- * claim first.
+ * This is only the leader's memory, so after an election a refused consumer could be the first to claim. To prevent
+ * that, its pops say that it was refused, and a new leader gives the other consumers time to claim first.
  */
 export class FilterClaims {
   readonly #clock: Pick<Clock, 'monotonicMs'>;
+  /** By group and topic. sweep() removes the claims that have no claimant left. */
   readonly #claims = new Map<string, Claim>();
   #claimants = 0;
   #sweepMs = 0;

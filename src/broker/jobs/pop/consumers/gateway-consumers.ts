@@ -14,13 +14,14 @@ const MAX_BREAKS = 8;
 /** The messages of one queue in an answer. */
 export type Delivered = Omit<CommandOf<'popReturn'>, 'type' | 'invisibleMs'>;
 
+/** An answer with messages. `attempt` is the id that the consumer gave its call, and repeats if it gets no answer. */
 interface Answered {
   readonly attempt: number;
   readonly key: RequestKey | null;
   readonly delivered: readonly Delivered[];
 }
 
-/** In monotonic ms. */
+/** When a gateway last heard from a consumer, and when its connections broke, in monotonic ms. */
 interface Consumer {
   readonly heardMs: number;
   readonly breaksMs: readonly number[];
@@ -28,8 +29,10 @@ interface Consumer {
 
 /**
  * What the gateways for RocketMQ's clients share about their push consumers: behind a load balancer, each call of a
- * consumer may reach another gateway. This is only the leader's memory. A new leader hears from each consumer within
- * seconds.
+ * consumer may reach another gateway. ../settling/pop-receipts.ts asks it whether to renew a delivery, and whether an
+ * answer was lost, so that its messages must be returned.
+ *
+ * This is only the leader's memory. A new leader hears from each consumer within seconds.
  */
 export class GatewayConsumers {
   readonly #clock: Pick<Clock, 'monotonicMs'>;
@@ -41,6 +44,7 @@ export class GatewayConsumers {
     this.#clock = clock;
   }
 
+  /** A gateway reports that the consumer is alive or, with `isBroken`, that its connection has broken. */
   heard(group: string, consumer: number, isBroken: boolean): void {
     const name = `${consumer} ${group}`;
     const nowMs = this.#clock.monotonicMs();
@@ -69,8 +73,8 @@ export class GatewayConsumers {
   }
 
   /**
-   * @returns the messages of the last answer, if this pop repeats its attempt: the consumer has not got them. None for
-   * a pop that only its gateway repeats, under the same key, and which gets the same answer again
+   * @returns the messages of the last answer, if this pop has the same attempt id: the consumer has not got them. None
+   * if the request key is the same, too: then only the gateway has repeated the pop, and it gets the same answer again
    */
   missed(request: PopRequest, key: RequestKey | null): readonly Delivered[] {
     const last = request.attempt === undefined ? undefined : this.#answers.get(placeOf(request));

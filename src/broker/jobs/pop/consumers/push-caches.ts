@@ -16,20 +16,20 @@ interface Given {
 }
 
 /**
- * The unfinished messages of RocketMQ's push consumers in fair groups. Such a client fetches until its cache has 1,024
- * messages, and handles them in order of arrival. The key that is next would wait behind them all. Only the leader can
- * count them, because the client may acknowledge through any gateway.
+ * Counts the unfinished messages of RocketMQ's push consumers in fair groups, so that their pops can be held back. Such
+ * a client fetches until its cache has 1,024 messages, and handles them in order of arrival. The key whose turn is next
+ * would wait behind them all. Only the leader can count them, because the client may acknowledge through any gateway.
  */
 export class PushCaches {
   readonly #state: Pick<PopTable, 'queue'>;
-  /** By topic id. */
+  /** The deliveries that each consumer may still have, by topic id. */
   readonly #given = new WeakMap<KnownConsumer, Map<number, Set<Given>>>();
 
   constructor(state: Pick<PopTable, 'queue'>) {
     this.#state = state;
   }
 
-  /** Notes an answer in a fair group. */
+  /** Records an answer in a fair group. */
   delivered(consumer: KnownConsumer, answer: readonly Given[]): void {
     if (consumer.kind !== 'push' || consumer.isHttp) return;
     const byTopic = this.#given.get(consumer) ?? new Map<number, Set<Given>>();
@@ -37,7 +37,9 @@ export class PushCaches {
     for (const given of answer) byTopic.set(given.topicId, (byTopic.get(given.topicId) ?? new Set<Given>()).add(given));
   }
 
-  /** Also forgets the deliveries that have ended. */
+  /**
+   * Whether the consumer must finish some messages before it gets more. Also forgets the deliveries that have ended.
+   */
   isFull(consumer: KnownConsumer, topicId: number, logTimeMs: number): boolean {
     const all = this.#given.get(consumer)?.get(topicId);
     if (all === undefined) return false;

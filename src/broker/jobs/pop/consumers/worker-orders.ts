@@ -14,6 +14,7 @@ type Order = GroupOrder | 'none';
 
 /** Each order includes those below it. */
 const STRICTNESS: Readonly<Record<Order, number>> = { none: 0, key: 1, queue: 2 };
+/** The value of a worker's option `ordered` for each order, for warnings. */
 const OPTION: Readonly<Record<Order, string>> = { none: 'false', key: "'key'", queue: 'true' };
 
 const isStricter = (order: Order, than: Order): boolean => STRICTNESS[order] > STRICTNESS[than];
@@ -32,17 +33,19 @@ interface Parts {
 }
 
 /**
- * One worker without order would break it for the whole group. So every pop of a group and topic is served in the
- * strictest order that a worker has asked for, unless the group's settings have an order.
+ * Decides the order in which a group gets the jobs of a topic: none, by key, or by queue. Each worker asks for one with
+ * its option `ordered`, but one worker without order would break it for the whole group. So every pop of a group and
+ * topic is served in the strictest order that a worker has asked for, unless the group's settings have an order.
  *
  * Time never ends an order, and neither does a worker that names none, such as one over HTTP. A worker that names a
  * weaker order replaces it, once no worker with a stricter one is left.
  *
- * A change counts at once. Below its feature level, or if `../state/kept-orders.ts` is full, only this leader knows it.
+ * A change counts at once, and is then stored in `../state/kept-orders.ts`. Below the feature level of that table, or
+ * if it is full, only this leader knows the change.
  */
 export class WorkerOrders {
   readonly #parts: Parts;
-  /** By group, then by topic id. */
+  /** By group, then by topic id. A change is removed when its entry is applied. */
   readonly #changes = new BoundedMap<string, Map<number, Change>>(StateLimits.maxGroupsSinceV7);
   /** By this monotonic time, the workers of an earlier leader have popped again. null before the first pop. */
   #completeMs: number | null = null;
@@ -101,7 +104,7 @@ export class WorkerOrders {
     return order !== 'none' && isStricter(order, askedOrderOf(request) ?? 'none') ? order : undefined;
   }
 
-  /** Call it before each search of a pop. */
+  /** Records the order that a pop asks for, which may change that of its group. Call it before each search of a pop. */
   popped(consumer: KnownConsumer, topic: TopicState, request: PopRequest): void {
     const { clock, state } = this.#parts.context;
     const { group } = request;
@@ -147,7 +150,7 @@ export class WorkerOrders {
     if (isWeaker) this.#parts.wake(topicId, group);
   }
 
-  /** After a failure, the next search tries again. */
+  /** Proposes the change of an order, if there is one. After a failure, the next search tries again. */
   #store(group: string, topicId: number): void {
     const { commands, context } = this.#parts;
     const { keptOrders } = context.state;
