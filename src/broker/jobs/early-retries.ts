@@ -15,11 +15,16 @@ const PIECE = 256;
 /** A request ends after this time, and its client sends the next. */
 const MAX_RUN_MS = 1_000;
 
+/** The places of the jobs that a request has chosen; undefined: all retries of the job queue. */
 type Chosen = RequestBody<'jobRetriesRun'>['only'];
 
 /**
- * Makes retries and postponed jobs due before their time. The command changes only the time, so attempts and error
- * stay. It names the checkpoint's id, and therefore cannot take a job from a worker that has got it meanwhile.
+ * Makes retries and postponed jobs due before their time, for `runNow()` and `runRetries()` of a job queue.
+ * `service.ts` is the caller.
+ *
+ * The command, `popChangePhase`, changes only the due time, so the job keeps its attempts and its error. It names the
+ * job's checkpoint, and each delivery makes a new checkpoint. So it cannot take a job from a worker that has got it
+ * meanwhile.
  */
 export class EarlyRetries {
   readonly #context: BrokerContext;
@@ -32,7 +37,10 @@ export class EarlyRetries {
     this.#receipts = receipts;
   }
 
-  /** The entry of each later failure has a higher token. */
+  /**
+   * The fencing token of the last applied entry. Each later failure gets a higher one. runAll() leaves those failures
+   * out, or it would retry a job that keeps failing until its attempts are used up.
+   */
   get newestToken(): number {
     const { state } = this.#context;
     return state.tokens.of(state.appliedIndex);
@@ -58,8 +66,10 @@ export class EarlyRetries {
   }
 
   /**
-   * @param offsets of jobs that workers may have returned for a time
-   * @returns whether it has made any of them due @throws LedgerError of a command
+   * Makes jobs due that handlers have postponed.
+   * @param offsets of jobs that may be postponed; the others are ignored
+   * @returns whether it has made any job due
+   * @throws LedgerError of a command
    */
   async runPostponed(
     group: string,
@@ -74,7 +84,8 @@ export class EarlyRetries {
         ? [[group, topic.id, queueId, checkpoint.id, offset]]
         : [];
     });
-    // Only the last command is remembered for the request. So a repeated one does what a lost leader has left undone.
+    // Only the last command carries the request's key, which says that the request is done. If the leader is lost
+    // before that command, the repeated request does the rest.
     const last = receipts.splice(-1);
     let started = 0;
     while (receipts.length > 0)
@@ -82,7 +93,12 @@ export class EarlyRetries {
     return started + (await this.#start(topic, last, asked, Phase.returned)) > 0;
   }
 
-  /** @param upTo newestToken at the start @param only default: all @throws LedgerError of a command */
+  /**
+   * Makes the retries of a job queue due, for as long as one request may take.
+   * @param upTo `newestToken` when the client began
+   * @param only default: all retries
+   * @throws LedgerError of a command
+   */
   async runAll(
     group: string,
     topic: TopicState,
@@ -125,7 +141,11 @@ export class EarlyRetries {
     return invisibleUntilMs <= this.#context.replica.logTimeMs();
   }
 
-  /** @param receipts of one group @returns the number of those that were still valid */
+  /**
+   * Makes the jobs of the receipts due now.
+   * @param receipts of one group
+   * @returns the number of receipts that were still valid
+   */
   async #start(
     topic: TopicState,
     receipts: readonly PopReceipt[],

@@ -10,9 +10,11 @@ import { Phase } from './pop/state/checkpoints.ts';
 const PER_READ = 1_024;
 
 /**
- * The jobs that make the key of a job rest. Several handlers may have called backOff(), and the key rests until the
- * last of them is due. It reads the keys from the log, since a new leader has no index of keys before the group's next
- * pop.
+ * Returns the offsets of the jobs that make the ordering key of a job *rest*. In a fair group, a handler's backOff()
+ * returns its job for a time, and no job of that key starts meanwhile. `runNow()` has to end the rest, so `service.ts`
+ * makes these jobs due. There can be several, and the key rests until the last one is due.
+ *
+ * The keys are read from the log, because a new leader has no index of keys before the group's next pop.
  * @throws LedgerError NOT_READY, and the errors of reads
  */
 export async function restingWith(

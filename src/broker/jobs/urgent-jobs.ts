@@ -30,6 +30,7 @@ interface Parts {
   readonly readership: Readership;
 }
 
+/** Makes a waiting job *urgent*, so that it overtakes the backlog. `service.ts` calls it for `runNow()`. */
 export class UrgentJobs {
   readonly #parts: Parts;
 
@@ -37,7 +38,11 @@ export class UrgentJobs {
     this.#parts = parts;
   }
 
-  /** For jobs that are not stored yet. Their queues are unknown, so each must allow them. @throws LedgerError */
+  /**
+   * Checks that `count` jobs which are not stored yet could be urgent. Their queues are unknown, so each queue must
+   * allow it.
+   * @throws LedgerError
+   */
   checkNew(group: string, topic: TopicState, count: number): void {
     const { pop } = this.#parts.context.state;
     for (const queue of topic.queues) {
@@ -59,8 +64,9 @@ export class UrgentJobs {
     if (pops.orders.isByQueue(group, topic))
       return refusal('GROUP_MODE_CONFLICT', topic, `${group} runs its jobs first in, first out: use ordered: 'key'`);
 
-    // The key may have older jobs in another queue, and a job with a checkpoint does not stop at a seal.
-    // While the group has no worker, the first one may still ask for order.
+    // After keys have moved, the job's key may have older jobs in another queue. An urgent job has a checkpoint, and
+    // would not wait for them at the seal. That matters if the group has an order or limits for keys. While the group
+    // has no worker, the first one may still ask for order.
     const mayFollowKeys =
       pops.orders.has(group, topic) ||
       hasKeyAmounts(controls.keyLimit(group, topic)) ||
@@ -73,7 +79,7 @@ export class UrgentJobs {
   }
 
   /**
-   * Call it if refusalOf() has no objection.
+   * Makes a waiting job urgent. Call it only if refusalOf() has no objection.
    * @returns false if the job no longer waits; the refusal TOO_MANY if it has no room
    * @throws LedgerError of a command
    */

@@ -13,6 +13,7 @@ import type { Trace, Tracer } from '../trace.ts';
 import type { JobLocation, Places } from './places.ts';
 import type { RecentJobs } from './recent-jobs.ts';
 
+/** How a job has ended, or where it is. `place` is null if the state alone cannot tell whether it is still there. */
 export type Finding = EndOfJob | { readonly state: 'unfinished'; readonly place: JobLocation | null };
 
 export interface EndReaderParts {
@@ -37,7 +38,7 @@ export class EndReader {
     this.#parts = parts;
   }
 
-  /** @returns undefined if only read() can tell */
+  /** Answers from the leader's cache, without a read. @returns undefined if only read() can tell */
   known(topic: TopicState, group: string, id: string, wantsResult: boolean): Finding | undefined {
     const found = this.#parts.recent.find(topic, group, id);
     if (typeof found === 'string') return finishedWith(found, wantsResult);

@@ -7,7 +7,7 @@ import type { BrokerContext } from '../../context.ts';
 import type { EndReader } from './end-reader.ts';
 import type { EndWatches, WatchedJob } from './end-watches.ts';
 
-/** An answer ends with the job that reaches one of these. */
+/** An answer ends with the job that reaches one of these limits. */
 const MAX_ANSWER = { bytes: 256 * 1024, ms: 500 } as const;
 /** Requests that read the log at a time. Clients repeat the others. */
 const MAX_READING = 256;
@@ -17,7 +17,11 @@ const MAX_WAITING = 10_000;
 type Request = RequestBody<'jobOutcomes'>;
 type Answer = ResponseBody<'jobOutcomes'>;
 
-/** Answers the requests for the ends of jobs. */
+/**
+ * Serves `jobOutcomes`, which clients send for `result()` and `outcome()`, and workers for the parts of a job. The
+ * answer has the ends of the jobs in the order of the request, up to the first unfinished one. If the very first job is
+ * unfinished, the request waits for its end, for up to `waitMs`.
+ */
 export class Outcomes {
   readonly #context: BrokerContext;
   readonly #ends: EndReader;

@@ -42,6 +42,7 @@ export class Places {
   }
 
   /**
+   * The place at which a traced job is unfinished.
    * @returns null if the job has moved on since the trace, or waits where isStillAt() cannot see it, as the retry of a
    * stream does
    */
@@ -64,7 +65,10 @@ export class Places {
     return isUnfinished(states.at(group, { queue, offset, expiresAtMs, timeMs: 0, attempts: 0, isCancelled: false }));
   }
 
-  /** @returns null if the job only waits for its time or for a worker */
+  /**
+   * What keeps the job from ending, for the search for deadlocks in `../flows/sleepers.ts`.
+   * @returns null if the job only waits for its time or for a worker
+   */
   blockerOf(place: JobLocation, group: string): Blocker | null {
     if ('halfPosition' in place || place.offset === null) return null;
     const { context, pops } = this.#parts;

@@ -58,8 +58,9 @@ class Generations<T> {
 export class RecentJobs {
   readonly #state: BrokerStateMachine;
   readonly #places = new Generations<JobLocation>();
-  /** Apart, so that large results cannot displace the places of jobs that callers wait for. */
+  /** A separate cache, so that large results cannot displace the places of jobs that callers wait for. */
   readonly #results = new Generations<string>();
+  /** The log's start and the number of resets when the caches were last checked. A change empties them. */
   #startPosition = 0;
   #resets = 0;
 
@@ -97,7 +98,9 @@ export class RecentJobs {
     this.#places.set(id, { topic, group, value: place, bytes: JOB_BYTES });
   }
 
-  /** Only the results of remembered jobs are kept: those of an old backlog are seldom requested. */
+  /**
+   * Apply has accepted a result. It is cached only if its job is: the results of an old backlog are seldom requested.
+   */
   finished(topic: TopicState, group: string, id: string, json: string): void {
     if (this.find(topic, group, id) !== undefined)
       this.#results.set(id, { topic, group, value: json, bytes: JOB_BYTES + 2 * json.length });

@@ -1,13 +1,17 @@
 import type { BrokerContext } from '../../context.ts';
 import type { Deadline } from '../../requests/deadlines.ts';
 
-/** However many values there are, rounds use only a few hundredths of a core. */
+/** The highest rate of visits. However many values there are, rounds use only a few hundredths of a core. */
 const STEP = { visits: 1_000, ms: 100 } as const;
 /** Between two rounds, unless hasten() is called. */
 const REST_MS = 500;
 const MIN_PAUSE_MS = 5;
 
-/** Visits the values of a map again and again, at a bounded rate. It has no timer while the map is empty. */
+/**
+ * Visits the values of a map again and again, at a bounded rate. One pass is a *round*. The watches of jobs and the
+ * sleeping jobs use it to notice changes that nothing reports to them, such as a removal or a timeout. It has no timer
+ * while the map is empty.
+ */
 export class Rounds<T> implements Deadline {
   dueMs = 0;
   slot = -1;
@@ -15,8 +19,9 @@ export class Rounds<T> implements Deadline {
   readonly #context: BrokerContext;
   readonly #values: ReadonlyMap<string, T>;
   readonly #visit: (value: T) => void;
+  /** The running round; null between rounds. */
   #round: Iterator<T, undefined> | null = null;
-  /** Values that are added during a round wait for the next, or it might never end. */
+  /** The visits left in this round. Values that are added meanwhile wait for the next, or it might never end. */
   #left = 0;
   #isHastened = false;
   /** Monotonic time before which the rate allows no step. */

@@ -74,7 +74,10 @@ export class EndService implements Lifecycle {
     this.outcomes = new Outcomes(context, this.reader, this.watches);
   }
 
-  /** @param baseOffset of a half message, it is the number of its transaction */
+  /**
+   * Caches the places of newly stored jobs with `keepResult`.
+   * @param baseOffset of a half message, it is the number of its transaction
+   */
   batchApplied({ topicId, queueId, body }: AppliedEntry, baseOffset: number): void {
     const { leadership, state } = this.#context;
     if (!leadership.ready || !state.notes.hasMarksOf(topicId)) return;

@@ -7,12 +7,18 @@ import { messagesOf, textOf } from '../pop/serving/read-messages.ts';
 import type { OpenPop } from '../pop/waiting/open-pop.ts';
 import { partsOf } from './part-watch.ts';
 
-/** Of an inflated list. Thousands of parts can deflate to a few bytes, so this bounds the work for each job. */
+/**
+ * The longest list of parts that is decompressed here. Thousands of parts can compress to a few bytes, so this bounds
+ * the work for each job.
+ */
 const MAX_LIST_BYTES = 2_048;
 
 /**
- * Answers a worker's look in the delivery, as far as the leader remembers the parts. For all other jobs, the worker
- * asks. This needs no read barrier: a result stays, and a job that sleeps for an ended part is woken at once.
+ * Adds the results of a job's parts to its delivery. Before a worker runs a job with `after`, it must check that the
+ * parts have ended (its *look*), and this saves it a request. The pop service calls addTo() for each answer.
+ *
+ * Only the leader's cache is used (`../ends/recent-jobs.ts`). If that lacks a part, the worker asks. No read barrier is
+ * needed: a result stays true, and a job that falls asleep for a part that has ended is woken at once.
  */
 export class Looks {
   readonly #context: BrokerContext;
@@ -23,7 +29,7 @@ export class Looks {
     this.#ends = ends;
   }
 
-  /** @returns the parts of an answer, with their `looks` */
+  /** @returns the pieces of a pop's answer, with their `looks`. `Part` is such a piece here, not a part of a flow */
   addTo(pop: OpenPop, parts: readonly Part[]): readonly Part[] {
     const { group } = pop.request;
     if (!this.#context.state.notes.isMarked(group, pop.topicId ?? 0)) return parts;
@@ -57,7 +63,10 @@ export class Looks {
     return looks;
   }
 
-  /** @returns null if the worker must ask. Only its request reports a failed part, or a missing permission */
+  /**
+   * The results of the leading parts that have finished, up to the first unfinished one.
+   * @returns null if the worker must ask. Only its request reports a failed part, or a missing permission
+   */
   #resultsOf(after: string, { request, session }: OpenPop): string[] | null {
     const { access, state } = this.#context;
     const parts = partsOf(after, request.group, MAX_LIST_BYTES);

@@ -5,9 +5,11 @@ import { isGroupName, MAX_TOPIC_CHARACTERS } from '../../../protocol/names.ts';
 import type { Listener, News, Unwatch } from '../ends/end-watches.ts';
 
 /**
- * Unfinished parts that are watched, besides one for each list. A whole list is watched only while the total stays
- * below the number for its purpose: in `advance` of any need, for a `report` of its count, or for the `rest` of a list
- * whose last part has ended.
+ * Limits on the unfinished parts that a leader watches. Each list may always watch one part. A whole list is watched
+ * only while the total stays below the limit for its purpose:
+ * - `advance`: a job has fallen asleep. Without room, only its last part is watched.
+ * - `report`: a client asks how many parts are left. Without room, it gets no current count.
+ * - `rest`: only the last part was watched, and has ended. Without room, the job is woken.
  */
 const MAX_PARTS = { advance: 30_000, report: 60_000, rest: 100_000 } as const;
 const ID = /^[0-9A-F]{16}00[01][0-9A-F]{13}$/;
@@ -17,8 +19,9 @@ const isSound = ({ topic, group, msgId }: NamedJob): boolean =>
   TOPIC.test(topic) && isGroupName(group) && ID.test(msgId);
 
 /**
+ * Decodes the parts that a job waits for.
  * @param after the property of a job
- * @returns no parts if the group does not obey it, it is damaged, or it inflates to more than `maxBytes`
+ * @returns no parts if the list is not for this group, is damaged, or decompresses to more than `maxBytes`
  */
 export function partsOf(after: string | undefined, group: string, maxBytes?: number): readonly EarlierJob[] {
   try {
@@ -29,11 +32,12 @@ export function partsOf(after: string | undefined, group: string, maxBytes?: num
   }
 }
 
-/** What all watches of parts share. */
+/** What all PartWatch objects of a leader share: the way to watch one job, and the count that MAX_PARTS limits. */
 export class PartPool {
   readonly scheduler: Scheduler;
-  /** As EndWatches.watch(). */
+  /** Watches one job of this broker group or of another one. The arguments are those of EndWatches.watch(). */
   readonly watch: (part: NamedJob, listener: Listener, onEnding?: () => void) => Unwatch;
+  /** The watched parts, without one for each list. */
   used = 0;
 
   constructor(scheduler: Scheduler, watch: PartPool['watch']) {
@@ -48,13 +52,18 @@ export class PartPool {
 
 interface OpenPart {
   readonly part: EarlierJob;
+  /** Its watch has reported it unfinished. */
   isUnfinished: boolean;
   /** Its result was proposed. */
   isEnding: boolean;
   unwatch: Unwatch | null;
 }
 
-/** Watches a list of parts as one job: it is `unfinished` once each part has given news, and `ended` when all have. */
+/**
+ * Watches all parts of one job, for `sleepers.ts` and `wait-reports.ts`. The listener hears of the list as of a single
+ * job: `unfinished` once each part has reported and some have not ended, `ended` when all have ended, and `unknown` if
+ * the watch of any part cannot go on.
+ */
 export class PartWatch {
   /** Some part was seen unfinished. */
   hasWaited = false;
@@ -64,7 +73,9 @@ export class PartWatch {
   readonly #count: number;
   /** The parts that have not ended, by their position in the list. */
   readonly #open: Map<number, OpenPart>;
+  /** The number of parts that have not reported yet. */
   #withoutNews: number;
+  /** The number of open parts with `isEnding`. */
   #ending = 0;
   #isClosed = false;
 
@@ -100,8 +111,8 @@ export class PartWatch {
   }
 
   /**
-   * The JSON of a note of the kind `wait`; empty if all parts have ended.
-   * @returns undefined if some part has given no news
+   * How far the parts have come, as the JSON of a note of the kind `wait`; empty if all parts have ended.
+   * @returns undefined if some part has not reported yet, or the watch is closed
    */
   note(): string | undefined {
     const [first] = this.#open;

@@ -12,7 +12,7 @@ const LEASE_MS = 60_000;
 
 interface Question {
   readonly key: string;
-  /** Its broker group is the one that asks. */
+  /** A job of this broker group. Its `brokerName`, however, names the broker group that asks. */
   readonly job: NamedJob;
   /** Monotonic. */
   askedMs: number;
@@ -20,11 +20,15 @@ interface Question {
   unwatch: Unwatch | null;
 }
 
-/** Answers the leaders of other broker groups that wait for jobs of this one: at once, and again when the job ends. */
+/**
+ * Answers the leaders of other broker groups whose jobs wait for jobs of this one: at once, and again when the job
+ * ends. `remote-watches.ts` is the asking side.
+ */
 export class RemoteQuestions {
   readonly #context: BrokerContext;
   readonly #hints: JobHintPort;
   readonly #watches: EndWatches;
+  /** By keyOfJob(). A question goes when its job ends, when its watch cannot go on, or after LEASE_MS. */
   readonly #questions = new Map<string, Question>();
   readonly #rounds: Rounds<Question>;
 

@@ -8,11 +8,15 @@ import { Rounds } from '../ends/rounds.ts';
 /** Pauses between the questions for one job. They make up for lost datagrams. */
 const AGAIN = { firstMs: 250, maxMs: 15_000 } as const;
 /**
- * A silent broker group may have left the cluster, which only a worker's look finds out. If it is down, each look holds
- * up a handler.
+ * When a broker group has not answered for this time, the jobs that wait for it are woken. It may have left the
+ * cluster, which only a worker's look finds out. But if it is merely down, each look holds up a handler, so the rate is
+ * limited.
  */
 const SILENCE = { ms: 60_000, jobsPerSecond: 20 } as const;
-/** A living leader that has never answered within this time runs a release without hints. */
+/**
+ * If a living leader has not answered within this time, and its broker group never has, it runs a release that does not
+ * know these questions. The watch then ends with `unknown`.
+ */
 const FIRST_ANSWER_MS = 2_000;
 
 interface Watch {
@@ -20,25 +24,31 @@ interface Watch {
   readonly job: NamedJob;
   readonly listeners: Set<Listener>;
   isUnfinished: boolean;
-  /** Monotonic times. */
+  /** When the other leader last answered, or was first asked. This time and `askAtMs` are monotonic. */
   silentSinceMs: number;
+  /** The time of the next question, and the pause after that question. */
   askAtMs: number;
   pauseMs: number;
-  /** Of the leader that was asked. */
+  /** The term of the leader that was asked. */
   term: number;
 }
 
 export const keyOfJob = ({ brokerName, topic, group, msgId }: NamedJob): string =>
   `${msgId} ${brokerName} ${topic} ${group}`;
 
-/** Tells when jobs of other broker groups end, by asking their leaders (`remote-questions.ts`). */
+/**
+ * Tells when jobs of other broker groups end, for the jobs here that wait for them. It asks their leaders by datagrams,
+ * called *hints*, which `remote-questions.ts` answers.
+ */
 export class RemoteWatches {
   readonly #context: BrokerContext;
   readonly #hints: JobHintPort;
+  /** By keyOfJob(). A watch goes when its job ends, its last listener leaves, or the other leader stays silent. */
   readonly #watches = new Map<string, Watch>();
   readonly #rounds: Rounds<Watch>;
   /** The broker groups that have ever answered. */
   readonly #answering = new Set<string>();
+  /** Limits the rate at which watches end because of silence. */
   readonly #givenUp: TokenBucket;
 
   constructor(context: BrokerContext, hints: JobHintPort) {

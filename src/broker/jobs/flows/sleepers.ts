@@ -18,12 +18,13 @@ import type { PopQueueAddress } from '../pop/state/pop-queue.ts';
 import { type PartPool, PartWatch, partsOf } from './part-watch.ts';
 import { keyOfPlace, type SleepingJob, type Wakes } from './wakes.ts';
 
-/** Neighbours share a read of their batch. */
+/** Sleeping jobs whose messages are read together, so that neighbours share a read of their batch. */
 const READ_TOGETHER = 256;
 
 /**
- * A part that a look has seen finished stays so for its job, even if its topic is deleted or its broker group removed.
- * So a job is also woken when leading parts have ended this long ago, and its note does not say so.
+ * A worker's look records in a note which parts have finished. They then stay finished for the job, even if their topic
+ * is deleted or their broker group removed. So that the note does not fall behind, a job is also woken when leading
+ * parts have ended this long ago, and its note does not say so.
  */
 const UNNOTED_MS = 30_000;
 const MAX_NOTE_READS = 64;
@@ -32,6 +33,7 @@ const BLOCKING_MS = 600_000;
 /** Sleeping jobs that one visit follows in search of a cycle. */
 const MAX_CHAIN = 16;
 
+/** What the leader knows of one sleeping job. */
 class Sleeper implements SleepingJob {
   readonly key: string;
   readonly queue: PopQueueAddress;
@@ -40,15 +42,16 @@ class Sleeper implements SleepingJob {
   msgId = '';
   queuedMs = 0;
   expiresAtMs: number = Number.POSITIVE_INFINITY;
-  /** null while its list is being read. */
+  /** null while the job's list of parts is being read. */
   watch: PartWatch | null = null;
   /** There was no room for all its parts. The last one usually ends last, and the others are watched then. */
   watchesOnlyLast = false;
+  /** One of its parts was seen unfinished, so the sleep had a reason, and the wake needs no pause (`wakes.ts`). */
   hasWaited = false;
   hasPartInOwnTopic = false;
   /** It is becoming a dead letter, so no other job of its cycle needs to. */
   isGivenUp = false;
-  /** Number of ended parts that its note is known to have, and the log time since which there are more. */
+  /** The number of ended parts that its note is known to record, and the log time since which more have ended. */
   noted = 0;
   unnotedSinceMs: number | null = null;
 
@@ -72,14 +75,19 @@ interface Parts {
 const offsetOf = ({ checkpoint }: Sleeper): number => checkpoint.baseOffset;
 
 /**
- * Watches the parts of each sleeping job, and wakes it when they have ended. In any doubt it wakes the job, too: the
- * look decides. In an order, a job can stand before one that its flow needs. It then becomes a dead letter.
+ * Watches the parts of each sleeping job at the leader, and wakes the job when they have ended. In any doubt it wakes
+ * the job, too: the worker's look decides whether it may run.
+ *
+ * It also ends deadlocks. In a group with an order, job A may sleep until job B ends, while B stands behind A and
+ * cannot start. A then becomes a dead letter, so that B can run.
  */
 export class Sleepers {
   readonly #parts: Parts;
+  /** By keyOfPlace(). A job goes when it is woken, when its checkpoint has ended, or with the leadership. */
   readonly #sleepers = new Map<string, Sleeper>();
   readonly #byCheckpoint = new WeakMap<Checkpoint, Sleeper>();
   readonly #rounds: Rounds<Sleeper>;
+  /** The jobs whose lists of parts must be read from the log. */
   readonly #unread = new Set<Sleeper>();
   #isReading = false;
   #noteReads = 0;
@@ -110,7 +118,7 @@ export class Sleepers {
     this.#readSoon(sleeper);
   }
 
-  /** As PartWatch.note(). */
+  /** What a sleeping job still waits for, as PartWatch.note() says it; undefined unless all its parts are watched. */
   noteOf(queue: PopQueueAddress, offset: number): string | undefined {
     const sleeper = this.#sleepers.get(keyOfPlace(queue, offset));
     return sleeper?.watchesOnlyLast === false ? sleeper.watch?.note() : undefined;
@@ -120,6 +128,7 @@ export class Sleepers {
     for (const sleeper of this.#sleepers.values()) this.#forget(sleeper);
   }
 
+  /** Called in each round for each sleeping job. It finds what no watch reports, such as a removal or an expiry. */
   #visit(sleeper: Sleeper): void {
     const { replica, state } = this.#parts.context;
     const { checkpoint, watch } = sleeper;
@@ -129,8 +138,8 @@ export class Sleepers {
     const nowMs = replica.logTimeMs();
     this.#letPartsPassSeal(sleeper);
 
-    // With order by key, an unfinished part with the job's own key is behind it, and would never run. The look reports
-    // that.
+    // With order by key, an unfinished part that has the job's own key stands behind the job, and would never run. The
+    // job is woken, and the worker's look reports that.
     const next = KeyIndex.of(popped)?.rule.isOrdered === true ? watch?.next : undefined;
 
     if (stored === undefined || popped?.checkpoints.get(checkpoint.id) !== checkpoint) this.#forget(sleeper);
@@ -144,13 +153,17 @@ export class Sleepers {
       this.#checkBlocking(sleeper, stored.topic.name, nowMs);
   }
 
-  /** See `../../rescaling/seals/order-by-key.ts`. */
+  /**
+   * A part in the job's own topic may lie behind a seal that waits for the job itself. So the group passes that seal
+   * key by key (`../../rescaling/seals/order-by-key.ts`).
+   */
   #letPartsPassSeal({ hasPartInOwnTopic, queue: { group, topicId } }: Sleeper): void {
     if (hasPartInOwnTopic) this.#parts.context.state.seals.before(group, topicId)?.byKey.add(group);
   }
 
   /**
-   * A job behind it is awaited, perhaps by one of its own parts. Only a proven cycle is ended; a possible one is logged.
+   * For a sleeping job that blocks a watched job, which may be one that its own flow needs. Only a proven cycle is
+   * ended; a possible one is logged.
    */
   #checkBlocking(sleeper: Sleeper, topic: string, nowMs: number): void {
     const chain = this.#chainOf(sleeper);
@@ -174,13 +187,14 @@ export class Sleepers {
       const blocker = watches.blockerOf(part);
       sleeper = blocker === null ? undefined : this.#byCheckpoint.get(blocker.checkpoint);
       if (sleeper === undefined) return 'ends';
-      // A job that is only awaited blocks nothing. Its cycle has another one that does.
+      // The chain has led back to the first job as a part, not as a job that stands before one. Another job of this
+      // cycle does stand before one, and is given up at its own visit.
       if (sleeper === first) return blocker?.isAhead === true ? 'cycle' : 'ends';
     }
     return 'unknown';
   }
 
-  /** After a failure, the next visit tries again. */
+  /** Makes the job a dead letter, to end its cycle. After a failure, the next visit tries again. */
   async #giveUp(sleeper: Sleeper, topic: string): Promise<void> {
     const { queue, checkpoint, watch } = sleeper;
     const receipt = { queueId: queue.queueId, checkpoint: checkpoint.id, offset: offsetOf(sleeper) };
@@ -201,6 +215,7 @@ export class Sleepers {
     metrics.event('waiting job blocks its key', { group, topic, msgId, remedy });
   }
 
+  /** Wakes the job unless its stored note already records `ended` parts. UNNOTED_MS has the reason. */
   async #wakeUnlessNoted(sleeper: Sleeper, topic: TopicState, ended: number): Promise<void> {
     sleeper.noted = ended;
     sleeper.unnotedSinceMs = null;
@@ -275,14 +290,15 @@ export class Sleepers {
       if (news === 'unknown') this.#wake(sleeper);
       else if (news === 'ended') ended();
     };
-    // If apply refuses the last result, the job is delivered in vain, and falls asleep again.
+    // `ended` also runs when the last result is only proposed. If apply refuses that result, the job is delivered in
+    // vain, and falls asleep again.
     sleeper.watch = hasRoom
       ? new PartWatch(pool, parts, listener, ended)
       : new PartWatch(pool, parts.slice(-1), listener);
     sleeper.watch.start();
   }
 
-  /** There is nothing to wait for among the parts that were watched. */
+  /** There is nothing to wait for among the watched parts. Wakes the job, or goes on to watch its other parts. */
   #passed(sleeper: Sleeper): void {
     sleeper.watch?.close();
     sleeper.watch = null;

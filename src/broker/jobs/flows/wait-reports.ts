@@ -5,7 +5,8 @@ import { type PartPool, PartWatch, partsOf } from './part-watch.ts';
 
 const MAX_LISTS = 1_000;
 /**
- * A progress bar asks again and again, so a list stays watched for this long. No longer: a failed part may be retried.
+ * A progress bar asks again and again, so a list stays watched for this long. It must not be longer: a watch counts a
+ * failed part as ended for good, although that part may be retried.
  */
 const LIFE_MS = 10_000;
 /** The first request for a list waits this long for news of all its parts. */
@@ -20,12 +21,13 @@ interface Report {
 }
 
 /**
- * Counts the unfinished parts of a job for jobState. The job need not sleep: it may stand in its queue behind its own
- * parts.
+ * Counts the unfinished parts of a job for `jobState`. The watches of `sleepers.ts` are not enough for that, because
+ * the job need not sleep: it may stand in its queue behind its own parts.
  */
 export class WaitReports {
   readonly #context: BrokerContext;
   readonly #pool: PartPool;
+  /** By the list of parts. A report goes after LIFE_MS, or as the oldest of MAX_LISTS. */
   readonly #reports = new Map<string, Report>();
   readonly #rounds: Rounds<Report>;
 
@@ -37,7 +39,7 @@ export class WaitReports {
     });
   }
 
-  /** As PartWatch.note(). @param after the job's property, which the group obeys */
+  /** What a job still waits for, as PartWatch.note() says it. @param after the job's list of parts for this group */
   async noteOf(after: string, group: string): Promise<string | undefined> {
     const report = this.#reports.get(after) ?? this.#add(after, group);
     if (report === undefined) return undefined;

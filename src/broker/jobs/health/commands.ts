@@ -3,8 +3,8 @@ import { LevelOf } from '../../admin/settings/state/feature-level.ts';
 import { command, field } from '../../state/command.ts';
 
 /**
- * Since when a job queue is in trouble, and since when a pause or a limit lets it fall behind. These are log times; 0:
- * it is not.
+ * A row of the table of troubles (`state.ts`). `sinceMs` says since when a job queue has the fault `kind`, and
+ * `heldSinceMs` since when a pause, a limit or a seal lets it fall behind. Both are log times, or 0 if that is not so.
  */
 export type TroubleRow = readonly [
   topicId: number,

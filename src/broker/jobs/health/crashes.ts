@@ -1,4 +1,7 @@
-/* Finds the job that probably kills its workers. That is no trouble by itself: the job ends as a dead letter. */
+/*
+ * Finds the job that probably kills its workers, for the health report of a job queue. `reading.ts` adds each
+ * checkpoint of the queue. Such a job is no trouble by itself: it ends as a dead letter.
+ */
 
 import type { Crashes } from '../../../protocol/operations/job-health.ts';
 import type { QueueState } from '../../admin/topics/state/topics.ts';

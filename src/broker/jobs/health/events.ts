@@ -1,4 +1,7 @@
-/* Notes how attempts end, for the health of their job queue or stream. */
+/*
+ * Counts how attempts end, for the health of their job queue or stream (`attempts.ts`). The leader's services call
+ * these functions when they acknowledge, fail, return or skip messages. "Note" is only a verb here.
+ */
 
 import { codeInText } from '../../../protocol/errors.ts';
 import type { PopChangeRequest } from '../../../protocol/operations/pops.ts';
@@ -35,7 +38,10 @@ export function noteFailed(
   if (checkpoint.attempts === 0) worker?.failures.add(1, nowMs);
 }
 
-/** @param topicId where the stream has read the messages: in their own topic, or among its retries */
+/**
+ * A stream has sent failed messages back.
+ * @param topicId where the stream has read the messages: in their own topic, or among its retries
+ */
 export function noteSentBack(
   context: BrokerContext,
   group: string,
@@ -46,6 +52,7 @@ export function noteSentBack(
   notePassedOver(context, group, topicId, count);
 }
 
+/** The group will acknowledge or commit these messages without handling them, so they must not count as finished. */
 export function notePassedOver(context: BrokerContext, group: string, topicId: number, count: number): void {
   if (count > 0) attemptsOf(context, group, topicId).passedOver += count;
 }
@@ -74,7 +81,10 @@ export function noteProgress(context: BrokerContext, group: string, topicId: num
 
 type Returned = Pick<PopChangeRequest, 'group' | 'topic' | 'queueId' | 'count' | 'invisibleMs' | 'isWaiting'>;
 
-/** @param id of the checkpoint that several returned jobs have now */
+/**
+ * A worker has returned jobs without a failure: postponed, waiting for other jobs (`isWaiting`), or simply unused.
+ * @param id of the checkpoint that several returned jobs have now
+ */
 export function noteReturned(context: BrokerContext, request: Returned, id?: number): void {
   const { clock, observations, state } = context;
   const { group, topic, queueId, count = 1, invisibleMs, isWaiting = false } = request;

@@ -6,7 +6,10 @@ import { lagCostOf, lagOf } from '../../streams/groups/describe.ts';
 import type { GroupState } from '../../streams/groups/state/groups.ts';
 import { KeyIndex } from '../pop/by-key/key-index.ts';
 
-/** Counts the messages that wait behind a seal at which their group stops. */
+/**
+ * Counts the messages that wait behind a seal at which their group stops. They wait by intent, so `reading.ts` does not
+ * count them as ready. If the group passes the seal key by key, only the keys that must still wait count.
+ */
 export function* countSealed(
   { scheduler, state }: BrokerContext,
   group: GroupState,
@@ -22,7 +25,7 @@ export function* countSealed(
       count += Math.min(lagOf(group, queue, state), queue.nextOffset - endAt(seal, queue));
     else {
       const barred = index.countBarred();
-      // The keys beyond the cursor are unknown. They count like most of those before it.
+      // The keys of the jobs beyond the cursor are unknown. These jobs count if most of the waiting ones before it do.
       count += barred + (2 * barred > popped.waiting.size ? queue.nextOffset - popped.cursor : 0);
     }
     if (scheduler.shouldYield(lagCostOf(popped) + (popped?.waiting.size ?? 0))) yield;

@@ -18,7 +18,10 @@ const PART_ROWS = 500;
 
 type Request = RequestBody<'jobQueueHealth'>;
 
-/** Lists the job queues and streams with their present counts, and their last judgement. */
+/**
+ * Serves `jobQueueHealth`, which the dashboard and the commands show. It lists the job queues and streams with their
+ * present counts, and with the last judgement of `watch.ts`.
+ */
 export class HealthService {
   readonly watch: HealthWatch;
   readonly #sources: HealthSources;
@@ -54,7 +57,7 @@ export class HealthService {
       if (queues.length >= PART_ROWS) return { queues, next: group.name };
 
       for (const topic of topics.filter(({ name }) => access.seesTopic(viewer, name))) {
-        // A stream is listed only for its judgement, which bounds their number.
+        // Streams are listed only to report their judgement. Leaving out those without one bounds their number.
         if (ofStream && this.watch.leavesOut(group, topic)) continue;
         const health = yield* this.#healthOf(group, topic, access.mayInspectGroup(viewer, group.name));
         queues.push({
@@ -99,6 +102,7 @@ export class HealthService {
 
 type ReportedTrouble = NonNullable<QueueHealth['trouble']>;
 
+/** Clients refuse an unknown `kind`, so a trouble that was added later goes into `exactKind`. */
 function reported({ kind: exactKind, forMs, worker }: ReportedTrouble, namesWorker: boolean): ReportedTrouble {
   const kind = basicKindOf(exactKind);
   return {
@@ -109,6 +113,7 @@ function reported({ kind: exactKind, forMs, worker }: ReportedTrouble, namesWork
   };
 }
 
+/** The judgement for an answer. Until this leader has one, it reports the trouble that the last leader has stored. */
 function reportOf(
   watched: WatchedQueue | undefined,
   lastKnown: QueueHealth['trouble'],

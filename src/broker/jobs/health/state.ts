@@ -7,8 +7,9 @@ import type { TROUBLE_COMMANDS, TroubleRow } from './commands.ts';
 export const queueKeyOf = (topicId: number, group: string): string => `${topicId} ${group}`;
 
 /**
- * The troubles that have lasted for a while, so that the next leader continues their time. The leader also deletes the
- * rows of queues that are gone (watch.ts).
+ * The troubles of job queues that have lasted for a while. They are replicated so that a new leader continues their
+ * duration, and an alert does not begin again. The leader writes the rows, and deletes those whose trouble or queue is
+ * gone (watch.ts).
  */
 export class TroubleTable implements StateTable, CommandHandler<typeof TROUBLE_COMMANDS> {
   readonly name = 'queueTroubles';

@@ -14,11 +14,11 @@ const LULL_STEPS = 3;
 /** A new leader needs more of them, because it has seen nothing of the workers. */
 const TAKEOVER_STEPS = 6;
 
-/** The time during which readings have found something. */
+/** A fault or restriction, and since when readings have found one. The kind may change without ending the span. */
 interface Span {
   readonly kind: Trouble;
   readonly sinceMs: number;
-  /** Further readings that may miss it. */
+  /** Further readings that may miss it before the span ends. */
   readonly spareSteps: number;
 }
 
@@ -26,7 +26,7 @@ export interface Verdict {
   readonly fault: Span | null;
   /** It has a time of its own, so that half an hour at a limit does not make the next brief fault a long one. */
   readonly restriction: Span | null;
-  /** Set from the second reading on that finds it. */
+  /** What is reported: a fault from the second reading that finds it, or a restriction after RESTRICTED_MS. */
   readonly trouble: { readonly kind: Trouble; readonly forMs: number } | undefined;
 }
 
@@ -55,7 +55,7 @@ export function lastKnownTrouble(
   return nextVerdict(before, found, nowMs).trouble;
 }
 
-/** @returns null if the next leader needs to know nothing */
+/** The row to replicate for a queue. @returns null if the next leader needs to know nothing */
 export function rowOf(topicId: number, group: string, verdict: Verdict, nowMs: number): TroubleRow | null {
   const fault = ifLasting(verdict.fault, nowMs);
   const restriction = ifLasting(verdict.restriction, nowMs);

@@ -1,4 +1,8 @@
-/** Reads the entries that the key index lists for each stretch of the log (`state.ts`), in the background. */
+/**
+ * Finds the entries with results or progress in a range of the log, without reading the other entries. Apply lists them
+ * in the key index, under one hash for each *stretch*: 1 MiB of the log (`state.ts`). The packing of results and the
+ * copying of progress read these lists in the background.
+ */
 import { positionsWithKey } from '../../storage/search/key-positions.ts';
 import type { ReaderParts } from './kept-reader.ts';
 import { type EntryList, LISTS_TOPIC_ID, listHash, STRETCH_BYTES } from './state.ts';
@@ -15,7 +19,7 @@ export function* stretchesOf(from: number, to: number): Generator<readonly [begi
   }
 }
 
-/** @returns the positions within [from, to), which is part of one stretch; ascending */
+/** @returns the positions of the list's entries within [from, to), which must lie in one stretch; ascending */
 export async function listedIn(
   { context, ids }: ReaderParts,
   list: EntryList,

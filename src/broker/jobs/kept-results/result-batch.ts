@@ -1,7 +1,7 @@
 /**
- * A kept result is a message. Its key names the job, but for the last digit of the id. The parts of a flow have
- * consecutive ids, so one search of the index serves 16 of them. The body has the position of the note, that digit, and
- * the JSON.
+ * The format of packed results (`service.ts`). Each is a message in a hidden topic. Its key names the job, but lacks
+ * the last digit of the id: the *shared key*. The parts of a flow have consecutive ids, so one search of the index
+ * serves 16 of them. The body has the position of the note, that digit, and the JSON.
  */
 import { readU53, writeU53 } from '../../../base/bytes.ts';
 import { messagesWithKey } from '../../../protocol/batch-keys.ts';
@@ -9,7 +9,7 @@ import { INDEX_UNIT_BYTES } from '../../../protocol/record-batch.ts';
 import { type BatchMessage, encodeBatch } from '../../../protocol/record-batch-encoder.ts';
 import { BatchReader } from '../../../protocol/record-batch-reader.ts';
 
-/** Each batch takes a retained unit of the state, and is read whole for any of its results. */
+/** A compromise: each batch takes a retained unit of the state, but is read whole for any of its results. */
 const BATCH_BYTES = 64 * 1024;
 const Body = { position: 0, digit: 8, json: 9 } as const;
 const HEADER = { producerId: 0, producerEpoch: 0, firstSequence: 0, idHigh: Buffer.from('RESULTS.') } as const;
@@ -30,7 +30,7 @@ export const resultKey = (topicId: number, group: string, id: string): string =>
 export const sharedKeyOf = (key: string): string => key.slice(0, -1);
 const digitOf = (key: string): number => key.charCodeAt(key.length - 1);
 
-/** About what it adds to a batch. */
+/** About the bytes that a result adds to a batch. */
 export const sizeOf = ({ key, json }: KeptResult): number =>
   INDEX_UNIT_BYTES + key.length + Body.json + Buffer.byteLength(json);
 
@@ -52,6 +52,7 @@ export function* batchesOf(results: readonly KeptResult[], bornTimeMs: number): 
   }
 }
 
+/** Finds the result of a job in one batch of packed results. */
 export class ResultBatch {
   readonly #bytes: Uint8Array;
   readonly #reader: BatchReader;

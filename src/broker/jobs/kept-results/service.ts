@@ -19,14 +19,17 @@ import type { Unpacked } from './state.ts';
 import { type Round, UnpackedReader } from './unpacked-reader.ts';
 
 const RETRY_MS = 1_000;
-/** packNow() waits this long, which is below the timeout of a client, and looks at the state at this interval. */
+/** packNow() waits for WAIT_MS, which is below the timeout of a client, and checks the state every LOOK_MS. */
 const WAIT_MS = 8_000;
 const LOOK_MS = 5;
 /** After so many failures in a row, trims stop waiting: a note that cannot be repaired must not pin the log. */
 const MAX_FAILURES = 600;
-/** The size of some volumes changes all the time, and each new quota makes retention plan again. */
+/**
+ * The default quota follows the size of the disks, but only if it differs by more than this share. The size of some
+ * volumes changes all the time, and each new quota makes retention plan again.
+ */
 const QUOTA_TOLERANCE = 0.05;
-/** These pass by themselves, and are not worth a warning. */
+/** These errors end by themselves, and are not worth a warning. */
 const PASSING: ReadonlySet<string> = new Set(['BUSY', 'FENCED', 'NOT_LEADER', 'NOT_READY']);
 
 interface Parts extends ReaderParts {
@@ -57,7 +60,7 @@ export class ResultPacker implements Deadline, Lifecycle {
   /** A segment is being packed, or waits for its next try. */
   #isBusy = false;
   #failures = 0;
-  /** The results before this position do not wait for the end of their segment. */
+  /** Set by packNow(): the results before this position do not wait for the end of their segment. */
   #urgentTo = 0;
   dueMs = 0;
   slot = -1;
@@ -72,7 +75,10 @@ export class ResultPacker implements Deadline, Lifecycle {
     };
   }
 
-  /** Trims that can wait do not pass this position. They never wait for packing that needs their space. */
+  /**
+   * The position of the oldest unpacked result. Retention does not trim beyond it, if the trim can wait. Infinity if
+   * packing has no room or keeps failing: a trim must never wait for packing that needs the trim's space.
+   */
   neededFrom(): number {
     const canPack = this.#hasRoom && this.#failures < MAX_FAILURES;
     return (canPack ? this.#context.state.keptResults.unpacked[0]?.from : undefined) ?? Number.POSITIVE_INFINITY;
@@ -91,7 +97,8 @@ export class ResultPacker implements Deadline, Lifecycle {
   }
 
   /**
-   * Resolves when all results that are applied now are packed, so that no trim can lose them.
+   * Resolves when all results that are applied now are packed, so that no trim can lose them. The removal of a finished
+   * job calls it for its tombstone.
    * @throws LedgerError DISK_FULL, BUSY, or that of a lost leadership
    */
   async packNow(): Promise<void> {
@@ -120,7 +127,8 @@ export class ResultPacker implements Deadline, Lifecycle {
 
     const [topic] = state.topics.hidden();
     const oldest = state.keptResults.unpacked.find(this.#isDue);
-    // A lower `retentionBytes` cannot wait for the next result: the copies of earlier ones would keep the log above it.
+    // If `retentionBytes` was lowered, the quota must follow now, and not with the next packing. Otherwise the packed
+    // results would keep the log above that limit.
     if (
       topic !== undefined &&
       state.retentions.defaultResultBytes > (1 + QUOTA_TOLERANCE) * this.#parts.disks.defaultQuotaBytes
@@ -154,7 +162,7 @@ export class ResultPacker implements Deadline, Lifecycle {
     this.#failures = 0;
   }
 
-  /** @returns false if it has to wait for the disks, or the leadership has ended */
+  /** @returns false if packing has to wait for room on the disks, or the leadership has ended */
   async #pack(unpacked: Readonly<Unpacked>, signal: AbortSignal): Promise<boolean> {
     const { smallestBytes } = this.#parts.disks;
     if (smallestBytes === null || !this.#hasRoom) return false;
@@ -188,7 +196,7 @@ export class ResultPacker implements Deadline, Lifecycle {
     return find() as TopicState;
   }
 
-  /** Proposes all in one turn, and so in one term. */
+  /** Proposes the batches and their command in one turn, and so in one term. */
   async #send({ id }: TopicState, { results, ...cursor }: Round): Promise<void> {
     const { replica, state } = this.#context;
     for (const batch of batchesOf(results, state.logTimeMs)) {

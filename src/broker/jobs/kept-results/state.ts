@@ -18,6 +18,7 @@ import type { ExtendedRetentions } from '../../storage/retention/extended/state/
 import type { Segments } from '../../storage/retention/state/segments.ts';
 import type { KEPT_RESULT_COMMANDS } from './commands.ts';
 
+/** A larger result goes to the hidden topic for large results, so that it cannot displace many small ones. */
 export const MAX_SMALL_BYTES = 1024;
 export const topicFor = (json: string): ResultsTopic =>
   Buffer.byteLength(json) > MAX_SMALL_BYTES ? LARGE_RESULTS_TOPIC : RESULTS_TOPIC;
@@ -26,7 +27,10 @@ export const topicFor = (json: string): ResultsTopic =>
 export const STRETCH_BYTES: number = 1024 * 1024;
 /** These lists are indexed under an id that no topic has. */
 export const LISTS_TOPIC_ID = 0;
-/** The entries with results for a topic, those of them in which apply has refused some, or the entries with progress. */
+/**
+ * The lists of a stretch. Each hidden topic has one, of the entries with results for it. `refused` has those of these
+ * entries in which apply has refused some results, and `progress` has the entries with progress.
+ */
 export type EntryList = ResultsTopic | 'refused' | 'progress';
 export const listHash = (list: EntryList, position: number): number =>
   keyHash(`${list} ${Math.floor(position / STRETCH_BYTES)}`);
@@ -60,8 +64,9 @@ type Packed = readonly [
 ];
 
 /**
- * Which results still have to be packed, and how many have gone early. The packed ones are messages, which retention
- * accounts for.
+ * The replicated state of packing (`service.ts`): which results still have to be packed, how many were deleted before
+ * their time, and which job queues have had all their results erased. The packed results are messages, which retention
+ * accounts for, so they need no rows here.
  */
 export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_RESULT_COMMANDS> {
   readonly name = 'keptResults';
@@ -69,11 +74,16 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
   /** Called during apply. Not part of the state. */
   onLost: ((count: number, lost: LostResults) => void) | null = null;
   readonly #tables: Tables;
+  /** One row for each segment and hidden topic. It goes when its results are packed, or the segment is trimmed. */
   #unpacked: Unpacked[] = [];
   /** One past the position of the last result that was written while packing was off. */
   #skippedTo = 0;
+  /** The number of all results that were deleted early, and the circumstances of the last such loss. */
   #lost: LostResults | null = null;
-  /** By topic id and group: the results before this position are erased. It outlasts its group, as the results do. */
+  /**
+   * By topic id and group: the results before this position are erased. A row goes with its topic. It outlasts its
+   * group, as the results do.
+   */
   readonly #erased = new Map<number, Map<string, number>>();
 
   constructor(tables: Tables) {
@@ -93,7 +103,10 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
     return this.#erased.get(topicId)?.get(group) ?? 0;
   }
 
-  /** A note from before this log time is never newer than a packed result of its job. */
+  /**
+   * The log time from which a reader must search the notes before it tries the packed results. An earlier note is never
+   * newer than a packed result of its job.
+   */
   get unpackedSinceMs(): number {
     const { segments, topics } = this.#tables;
     if (topics.hidden().length === 0 || this.#skippedTo > segments.startPosition) return 0;
@@ -101,8 +114,8 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
   }
 
   /**
-   * An operator turns packing off with a quota of one byte. Hours cannot tell: the log may be trimmed long before its
-   * own.
+   * An operator turns packing off with a quota of one byte. A short retention time for results cannot mean that,
+   * because the log may be trimmed long before its own retention time is over.
    */
   get #isOn(): boolean {
     const { retentions } = this.#tables;
@@ -111,8 +124,8 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
 
   /**
    * Called when an entry with results is applied.
-   * @param accepted the JSON of each
-   * @param hasRefused it has further results, which must never be packed
+   * @param accepted the JSON of each result whose receipt was valid
+   * @param hasRefused the entry has further results, which must never be packed
    */
   add(accepted: readonly string[], hasRefused: boolean, entry: AppliedEntry): void {
     if (this.#tables.featureLevel < LevelOf.keptResults || accepted.length === 0) return;
@@ -120,7 +133,10 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
     else this.#skippedTo = entry.position + 1;
   }
 
-  /** Packed results stay if packing is switched on again before the next trim, so their tombstones cannot be skipped. */
+  /**
+   * Like add(), but while older results are packed or wait for that, tombstones are listed even if packing is off. If
+   * packing were switched on again before the next trim, those results would stay and reappear.
+   */
   addTombstones(tombstones: readonly string[], entry: AppliedEntry): void {
     const hasPacked = this.#tables.topics.hidden().some(({ queues }) => (queues[0]?.messageCount ?? 0) > 0);
     if (hasPacked || this.#unpacked.length > 0) this.#listForPacking(tombstones, false, entry);
@@ -161,7 +177,7 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
     oldest.count -= command.count;
     if (oldest.from >= oldest.to) {
       this.#unpacked = this.#unpacked.filter((each) => each !== oldest);
-      // A leader that has lost the start of its log does not find all.
+      // Some results were not found, because the leader has lost the start of its log.
       if (oldest.count > 0) this.recordLoss(oldest.count, 'unpacked', logTimeMs);
     }
     return resultOf(null, [oldest.count]);
@@ -179,7 +195,7 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
     this.#erased.delete(id);
   }
 
-  /** The log now begins at `position`. */
+  /** The log now begins at `position`. The results before it that were not packed are lost. */
   trimmed(position: number, logTimeMs: number): void {
     const count = this.#unpacked.reduce((sum, each) => sum + (each.from < position ? each.count : 0), 0);
     this.#unpacked = this.#unpacked.filter(({ from }) => from >= position);

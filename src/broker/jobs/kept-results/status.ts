@@ -7,7 +7,11 @@ import type { Topics } from '../../admin/topics/state/topics.ts';
 import type { BrokerContext } from '../../context.ts';
 import type { BrokerStateMachine } from '../../state/state-machine.ts';
 
-/** @param sinceMs an earlier loss is left out. So is one after which an operator has changed the retention */
+/**
+ * The figures for the cluster's diagnosis.
+ * @param sinceMs an earlier loss is left out. So is a loss after which an operator has raised the quota, or shortened
+ * the retention time
+ */
 export function resultsStatus({ keptResults, retentions, topics }: BrokerStateMachine, sinceMs: number): ResultsStatus {
   const { retentionMs, maxBytes } = retentions.ofResults;
   const { lost, unpacked } = keptResults;

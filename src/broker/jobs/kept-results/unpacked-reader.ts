@@ -7,7 +7,10 @@ import type { ReaderParts } from './kept-reader.ts';
 import { type KeptResult, resultKey, sizeOf } from './result-batch.ts';
 import { topicFor, type Unpacked } from './state.ts';
 
-/** One round is in flight at a time. It must not fill the log's pipeline, and delay what clients send. */
+/**
+ * The results that the packer proposes together, a *round*, have about this size. One round is in flight at a time. It
+ * must not fill the log's pipeline, and delay what clients send.
+ */
 const ROUND_BYTES = 256 * 1024;
 
 /** Results that are proposed together. `count` includes those of deleted topics, which are left out. */
@@ -17,12 +20,12 @@ export interface Round extends Readonly<Omit<Unpacked, 'sinceMs'>> {
 
 interface ResultsOfEntry {
   readonly position: number;
-  /** Of the jobs. */
+  /** The topic of the jobs, not the hidden topic. */
   readonly topicId: number;
   readonly results: readonly KeptResult[];
 }
 
-/** Reads the accepted results of a segment from their notes. */
+/** Reads the results of a segment from their notes, for the packer (`service.ts`). It skips refused notes. */
 export class UnpackedReader {
   readonly #parts: ReaderParts;
 
@@ -64,8 +67,8 @@ export class UnpackedReader {
   }
 
   /**
-   * @returns null if another key has the hash of the list, or if the entry is trimmed. Apply then refuses to move the
-   * cursor
+   * @returns null if the entry has no results, because another key has the hash of the list; or if the entry is
+   * trimmed. After a trim, apply refuses the round's `resultsPacked`
    */
   async #resultsIn(
     entry: Uint8Array | null,

@@ -2,10 +2,13 @@ import { dlqTopicOf } from '../../../protocol/names.ts';
 import type { ListPlace } from '../../../protocol/operations/job-lists.ts';
 import type { Candidate, Scope } from './candidates.ts';
 
-/** The index is read forwards, so letters are found in parts of this size. */
+/** The list goes backwards, but the index is read forwards. So letters are read in parts of this size, and reversed. */
 const PER_PART = 64;
 
-/** The group's dead letters from the topic, newest first. A place is [−time, −offset]. */
+/**
+ * The source of the list of dead letters (`candidates.ts`): the group's dead letters from the topic, newest first. A
+ * place is [−time, −offset].
+ */
 export async function* deadJobs(scope: Scope, after: ListPlace): AsyncGenerator<Candidate | Pick<Candidate, 'place'>> {
   const { context, locator, group, topic } = scope;
   const queue = context.state.topics.named(dlqTopicOf(group))?.queues[0];

@@ -16,6 +16,7 @@ import { WaitingReferences } from '../../sending/delay/waiting-references.ts';
 import { type DeliveryReference, WHOLE_BATCH } from '../../sending/references/state/delivery.ts';
 import { type Candidate, Earliest, type Scope } from './candidates.ts';
 
+/** The second number of a place. `passed` lies behind all timers with that due time. */
 const Order = { byId: 0, byPosition: 1, passed: 2 } as const;
 const MAX_ORDERED_BY_ID = 1_024;
 /** More than MAX_ORDERED_BY_ID, so that every pass makes progress. */
@@ -38,6 +39,7 @@ interface Part {
   end: ListPlace;
 }
 
+/** The source of the list (`candidates.ts`): the topic's delayed jobs, the one that is due first at the top. */
 export async function* delayedJobs(
   scope: Scope,
   after: ListPlace,
@@ -60,7 +62,10 @@ function firstPositionOf(order: number, rest: readonly number[]): number {
   return Number.POSITIVE_INFINITY;
 }
 
-/** Reads the levels first: a timer that is moved meanwhile goes to the end of a bucket. */
+/**
+ * The first PER_PASS timers of all topics after a place. It reads the delay levels before the wheel: a timer that is
+ * moved meanwhile goes to the end of a bucket, where it is still found.
+ */
 async function earliestTimers(
   { context }: Scope,
   [fromMs = 0, order = Order.byId, ...rest]: ListPlace,
@@ -97,7 +102,10 @@ async function earliestTimers(
   return earliest;
 }
 
-/** @param hasMore further timers follow, perhaps with the due time of the last one */
+/**
+ * Divides sorted timers into parts, and chooses the kind of order for each due time.
+ * @param hasMore further timers follow, perhaps with the due time of the last one
+ */
 function* partsOf(timers: readonly Timer[], hasMore: boolean, [fromMs, fromOrder]: ListPlace): Generator<Part> {
   let part: Part = { timers: [], end: [] };
   for (const [dueMs, equals] of Map.groupBy(timers, ({ place }) => place[0])) {

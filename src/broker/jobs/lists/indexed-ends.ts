@@ -26,7 +26,10 @@ interface Scope {
   readonly journal: JournalReader;
 }
 
-/** Finds the `finished` events of jobs by the indexes of keys and ids, in time that does not grow with the queue. */
+/**
+ * Finds the `finished` events of jobs by the indexes of keys and ids, in time that does not grow with the queue.
+ * `finished.ts` uses it for a list that is filtered by key, and `rows.ts` to find the last end of a retried job.
+ */
 export class IndexedEnds {
   readonly #parts: TracerParts;
   readonly #tracer: Tracer;
@@ -41,7 +44,8 @@ export class IndexedEnds {
    * @returns null if the caller must search all ends instead @throws as Tracer.follow()
    */
   async ofKey(scope: Scope, key: string): Promise<Fact[] | null> {
-    // Before the journal's start, an older release has written the index, and has not marked the keys that it left out.
+    // Before the journal's start, an older release has written the key index. It has not recorded which batches have
+    // keys that it left out (UNINDEXED_KEYS_HASH), so the index could miss jobs.
     if (scope.journal.start().position > this.#parts.context.state.segments.startPosition) return null;
 
     const ids = await this.#idsWith(scope, key);

@@ -9,7 +9,8 @@ const PER_PASS = 1_024;
 type PoppedState = 'inProgress' | 'retrying';
 
 /**
- * Jobs in progress by the time of their delivery, or retries by their due time. A place is [time, queue id, offset].
+ * The source of two lists (`candidates.ts`), from the group's checkpoints: jobs in progress by the time of their
+ * delivery, or retries by their due time. A place is [time, queue id, offset].
  */
 export function poppedJobs(state: PoppedState): Candidates {
   return async function* (scope, after) {

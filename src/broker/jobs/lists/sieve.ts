@@ -6,9 +6,9 @@ import type { Reader } from '../../streams/pull/reader.ts';
 import { messagesOf, type ReadMessage, textOf } from '../pop/serving/read-messages.ts';
 import type { CandidateBounds } from './candidates.ts';
 
-/** Offsets in one window. */
+/** A window has 1, 8, 64, … offsets, up to `max`. */
 const WINDOW = { growth: 8, max: 4_096 } as const;
-/** All of a read but its offsets. It serves no connection, so none can hold it up. */
+/** The options of a read, without its offsets. It serves no connection, so no congested one can hold it up. */
 const READ = {
   maxBytes: 1024 * 1024,
   maxMessages: Number.POSITIVE_INFINITY,
@@ -24,7 +24,7 @@ const UNSTABLE = /[\uFEFF\uFFFD]/;
 interface Window {
   readonly size: number;
   readonly end: number;
-  /** Ascending. The last one is `end` − 1, whether or not it may match. */
+  /** The offsets that the caller must examine, ascending. The last one is `end` − 1, whether or not it may match. */
   readonly kept: readonly number[];
 }
 

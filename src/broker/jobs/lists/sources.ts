@@ -6,6 +6,7 @@ import { finishedJobs } from './finished.ts';
 import { poppedJobs } from './popped.ts';
 import { waitingJobs } from './waiting.ts';
 
+/** The function that finds the candidates of each list (`candidates.ts`). Lists and removals both walk them. */
 export const CANDIDATES: Readonly<Record<ListedState | 'finished', Candidates>> = {
   waiting: waitingJobs,
   inProgress: poppedJobs('inProgress'),

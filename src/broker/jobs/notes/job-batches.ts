@@ -24,16 +24,17 @@ export interface JobInBatch {
   /** The position by which references name the batch. */
   readonly position: number;
   readonly index: number;
-  /** The group whose earlier progress this entry ends. */
+  /** Set in a replay with another body: the group for which the job's earlier progress no longer counts. */
   readonly endsProgressOf: string | undefined;
-  /** Empty unless it is a replay. */
+  /** Where the job is in its topic, if this batch replays its dead letter; otherwise empty. */
   readonly replayPlaces: readonly Place[];
 }
 
-/** The places of batches, by their positions. They are valid until retention copies or trims. */
+/** A cache of the places of batches, by their positions. It is valid until retention relocates or trims. */
 export type KnownPlaces = Map<number, readonly StoredPlace[]>;
 export const newKnownPlaces = (): KnownPlaces => new BoundedMap(MAX_BATCHES);
 
+/** What is cached of a batch: its headers, and which of its messages are replays of dead letters. */
 interface Summary {
   readonly header: Uint8Array;
   /** By the index of each replay: its property `endsProgress`. */
@@ -41,8 +42,11 @@ interface Summary {
 }
 
 /**
- * Finds the batches that have a job. The Tracer reads a whole batch and all its references for each job, which is
- * quadratic if all jobs of a batch are asked for. This class reads a batch once.
+ * Finds the batches that have a job. `progress-reader.ts` and `progress-copier.ts` need them to tell whether a retry of
+ * the job's dead letter, a *replay*, has ended its progress or has given the job another place.
+ *
+ * The Tracer could tell that, too. But it reads a whole batch and all its references for each job, which is quadratic
+ * if all jobs of a batch are asked for. This class reads a batch once.
  */
 export class JobBatches {
   readonly #parts: ReaderParts;
@@ -67,7 +71,8 @@ export class JobBatches {
       if (index < 0) continue;
 
       const places = summary.replays.has(index) ? await this.#placesAt(position, known) : [];
-      // A copy of a replay can lie behind the notes that this replay has written.
+      // A relocated copy of a replay can lie behind the progress that the replayed job has written, and must not end
+      // it.
       const isCopy = summary.header[Entry.type] === EntryType.relocated;
       found.push({
         position: context.state.relocated.nameAt(position)?.name ?? position,

@@ -5,11 +5,12 @@ import { Locator } from '../lists/candidates.ts';
 import type { JobInBatch } from './job-batches.ts';
 
 /**
- * The jobs that are dead letters of a group, from one pass over these letters.
+ * The jobs that are dead letters of a group, from one pass over these letters. `progress-copier.ts` asks it whether a
+ * job that has left its queue still needs its progress.
  *
- * A job can die and be retried while the caller looks for it in its queue. So the set loses no letter, and takes every
- * letter that has come since the first update(), even if it was retried since. An update() before the look and one after
- * it then cannot miss such a job.
+ * A job can become a dead letter and be retried while the caller searches for it in its queue. So the set never drops a
+ * letter, and takes every letter that has come since the first update(), even if it was retried since. An update()
+ * before the search and one after it then cannot miss such a job.
  */
 export class LetterSet {
   readonly #context: BrokerContext;
@@ -32,7 +33,10 @@ export class LetterSet {
     return this.#messages.has(position + index);
   }
 
-  /** @throws as Locator.locate() */
+  /**
+   * Reads the letters that have come since the last call.
+   * @throws as Locator.locate()
+   */
   async update(): Promise<void> {
     const { scheduler, state } = this.#context;
     const queue = state.topics.named(dlqTopicOf(this.#group))?.queues[0];

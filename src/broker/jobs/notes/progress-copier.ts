@@ -29,7 +29,7 @@ interface Parts extends ReaderParts {
 interface Jobs {
   readonly topic: TopicState;
   readonly group: string;
-  /** Of the stretch. */
+  /** The position at which the stretch ends. */
   readonly end: number;
   readonly ids: Set<string>;
 }
@@ -63,14 +63,15 @@ export class ProgressCopier {
     this.#parts = parts;
   }
 
-  /** Whether a trim must wait for copyBefore(). */
+  /** Whether retention must wait for copyBefore() before it trims. */
   get isNeeded(): boolean {
     const { featureLevel, progressTopics } = this.#parts.context.state;
     return featureLevel >= LevelOf.lastingProgress && progressTopics.mayHaveAny;
   }
 
   /**
-   * Safe to repeat, also by another leader: it copies nothing twice.
+   * Copies the progress that a trim to `position` would delete. Safe to repeat, also by another leader: it copies
+   * nothing twice.
    * @returns false if the copies need more than `roomBytes`. It then makes none: they would free nothing, and take the
    * space in which jobs can still finish or be removed
    * @throws LedgerError REPAIRING, INTERNAL, and any error of a command
@@ -79,7 +80,7 @@ export class ProgressCopier {
     const { commands, context } = this.#parts;
     const from = Math.max(context.state.startPosition(), this.#done?.signal === signal ? this.#done.position : 0);
 
-    // A copy is no larger than its note, so roomy disks need no count.
+    // The copies are no larger than the part of the log that goes. If that much fits, they need not be measured.
     if (position - from > roomBytes) {
       let bytes = 0;
       for await (const { copies } of this.#commands(from, position, signal)) {
@@ -105,7 +106,10 @@ export class ProgressCopier {
     }
   }
 
-  /** Leaves out the jobs that have finished where they wrote their note. Nearly all have, and they need no search. */
+  /**
+   * The jobs with progress in a stretch, without those that have finished at the place where they wrote it. Nearly all
+   * have, and they need no search.
+   */
   async #jobsIn(begin: number, end: number): Promise<Iterable<Jobs>> {
     const { topics } = this.#parts.context.state;
     const positions = await listedIn(this.#parts, 'progress', begin, end);
@@ -151,7 +155,7 @@ export class ProgressCopier {
     if (copies.length > 0) yield copies;
   }
 
-  /** @returns null if the job loses nothing with this stretch */
+  /** @returns null if the job needs no copy: it has ended, or has the same or newer progress behind this stretch */
   async #copyOf(jobs: Jobs, id: string, search: Search): Promise<ProgressCopy | null> {
     const { notes, progress } = this.#parts;
     const { topic, group } = jobs;

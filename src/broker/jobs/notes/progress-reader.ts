@@ -16,9 +16,9 @@ interface Job extends Place {
 }
 
 /**
- * Finds the progress from which a job continues. That is its newest note, unless a later entry has ended it: a finish,
- * or a replay with another body. Such an entry stays in the log for at least as long as the note, and ended progress is
- * never copied. So ended progress does not come back.
+ * Finds the progress from which the next attempt of a job continues. That is the job's newest note, unless a later
+ * entry has ended it: a finish, or a replay of the job's dead letter with another body. Such an entry stays in the log
+ * for at least as long as the note, and ended progress is never copied. So ended progress does not come back.
  */
 export class ProgressReader {
   readonly #parts: Parts;
@@ -40,13 +40,15 @@ export class ProgressReader {
       const start = context.state.startPosition();
       const note = await notes.progress(topic, group, id);
       const json = note && (await this.remainderOf(topic, group, note, await this.batches.of(topic.id, id)));
-      // After a trim, the note may be a copy in the part of the index that was searched first.
+      // The index is searched from new to old. If the note was copied and the original trimmed meanwhile, the search
+      // may have missed both, and must be repeated.
       if (context.state.startPosition() === start) return json;
     }
   }
 
   /**
-   * For a finished job: the progress that its finish has ended. That of an earlier body is not its own.
+   * The last progress of a finished job, which its state still shows. Progress from before a replay with another body
+   * does not count.
    * @throws as current()
    */
   async last(topic: TopicState, group: string, id: string): Promise<string | undefined> {
@@ -54,7 +56,7 @@ export class ProgressReader {
     return note && !hasAnotherBody(group, note, await this.batches.of(topic.id, id)) ? note.json : undefined;
   }
 
-  /** Like current(), for a job's newest note and its batches. */
+  /** Like current(), if the caller already has the job's newest note and its batches. */
   async remainderOf(
     topic: TopicState,
     group: string,
@@ -70,7 +72,7 @@ export class ProgressReader {
     return note.json;
   }
 
-  /** The index has only hashes, so each hit is compared with its entry. */
+  /** Whether an entry after `afterPosition` has finished the job. The index has only hashes, so each hit is read. */
   async #hasFinished(job: Job, afterPosition: number): Promise<boolean> {
     const { entries, ids } = this.#parts;
     const hash = finishHash(job.group, job.queueId, job.offset);
@@ -82,7 +84,7 @@ export class ProgressReader {
   }
 }
 
-/** A copy counts only once its note has left the log. So every entry of the log is later than that note. */
+/** A copy is used only once its original has left the log. So the progress is older than every entry of the log. */
 const writtenAt = ({ isCopy, position }: FoundNote): number => (isCopy ? -1 : position);
 
 /** Whether a replay has ended the note's progress. */

@@ -61,7 +61,9 @@ interface Erasure {
   readonly group: string;
   readonly topic: TopicState;
   readonly places: EarlierCopies;
-  /** By job. Those of one job share an entry, because a repeated request takes one for all. */
+  /**
+   * By job. The tombstones of one job must share an entry: a repeated request that finds one writes no further ones.
+   */
   readonly tombstones: Tombstone[][];
   /** One of the jobs has a tombstone, perhaps from an earlier request that has failed before it was packed. */
   needsPacking: boolean;
@@ -71,7 +73,7 @@ interface EndedJob extends Candidate {
   readonly offset: number;
 }
 
-/** Some jobs, and the place at which the walk goes on behind them. */
+/** Some jobs of a walk, and the place at which the walk goes on behind them. */
 interface Stretch {
   readonly jobs: readonly EndedJob[];
   readonly next: ListPlace;
@@ -89,7 +91,7 @@ export class FinishedRemoval {
   }
 
   /**
-   * For a job that has finished. Retention may have left only its history or its result.
+   * Removes one job that has ended. Retention may have left only its history or its result.
    * @throws LedgerError FEATURE_LEVEL, any error of a command, and as Tracer.follow()
    */
   async one(session: Session, topic: TopicState, { group, id }: RequestBody<'jobRemoveFinished'>): Promise<void> {
@@ -105,7 +107,11 @@ export class FinishedRemoval {
     await this.#erase(session, erasure);
   }
 
-  /** @param endMs monotonic time at which the search ends @throws LedgerError NO_PERMISSION, and as one() */
+  /**
+   * Serves one request of `removeAll()` for finished jobs.
+   * @param endMs monotonic time at which the search ends
+   * @throws LedgerError NO_PERMISSION, and as one()
+   */
   async step(
     session: Session,
     scope: Scope,
@@ -141,7 +147,7 @@ export class FinishedRemoval {
     return { group, topic, places: this.#parts.copiesOf(group), tombstones: [], needsPacking: false };
   }
 
-  /** It passes at least one stretch, so every request makes progress. */
+  /** Adds the next jobs to the erasure. It passes at least one stretch, so every request makes progress. */
   async #find(
     scope: Scope,
     request: RemovalRequest,
@@ -188,6 +194,7 @@ export class FinishedRemoval {
     return whole.state === 'expired' || whole.doubt === 'skipped';
   }
 
+  /** Adds the tombstones for a job's result, if it has one. */
   async #addResult(erasure: Erasure, id: string): Promise<void> {
     const { notes } = this.#parts;
     const { topic, group } = erasure;
@@ -268,7 +275,10 @@ async function* deletedJobs(
   }
 }
 
-/** A reset writes no end for the jobs that it passes. So such a job counts at its last start, which no end follows. */
+/**
+ * Whether a start is the last that is known of its job. A reset writes no end for the jobs that it passes, so the walk
+ * finds such a job at that start.
+ */
 function isCutShort(start: Fact, { facts }: Facts): boolean {
   const isLater = ({ offset, position }: Fact): boolean => offset === start.offset && position > start.position;
   return !facts.some((fact) => isLater(fact) && (WALKED.has(fact.type) || fact.type === 'deadLetter'));

@@ -35,6 +35,7 @@ type Request = RequestBody<'jobRevokeAll'>;
 
 interface Found {
   readonly unfinished: Candidate[];
+  /** The jobs that the client must count: the unfinished ones, and in a further walk also those that have ended. */
   matched: number;
   /** The last job that was looked at; null: there are no more. */
   last: Candidate | null;
@@ -54,7 +55,11 @@ export class ForcedRemoval {
     this.#parts = parts;
   }
 
-  /** @param endMs monotonic time at which the search ends */
+  /**
+   * Serves one `jobRevokeAll`. Without `from`, that is step 1. Otherwise it continues a walk: `from` and `to` have an
+   * offset for each queue.
+   * @param endMs monotonic time at which the search ends
+   */
   async step(session: Session, scope: Scope, request: Request, endMs: number): Promise<ResponseBody<'jobRevokeAll'>> {
     const { commands, entries, notices, pops, states } = this.#parts;
     const { group, topic } = scope;

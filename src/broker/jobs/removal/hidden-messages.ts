@@ -5,8 +5,9 @@ import { QueueEnds, removersIn } from '../state/queue-ends.ts';
 import { DELETED_GROUPS } from '../state/removed-jobs.ts';
 
 /**
- * The messages of one queue that no lookup, search or export may return, although the log still has their bytes. They
- * follow from the state, so hiding them stores nothing.
+ * The messages of one queue that no lookup, search or export may return, although the log still has their bytes:
+ * removed jobs, removed dead letters, and cancelled delayed messages. They follow from the state, so hiding them stores
+ * nothing.
  */
 export interface HiddenMessages {
   /** Whether all messages of an index unit are hidden. Its position and time are those in the index. */
@@ -21,7 +22,10 @@ export function hiddenIn(state: BrokerStateMachine, queue: QueueState, from = 0)
   return isDlqTopic(queue.topic.name) ? removedLetters(state, queue) : removedJobs(state, queue, from);
 }
 
-/** A cancellation is forgotten when it is due, and a delivered message can be removed in its own queue. */
+/**
+ * For a queue of timers. All timers that no longer wait are hidden. The state forgets a cancellation when it is due,
+ * and a delivered message may have been removed in its own queue, so either could reappear here.
+ */
 function endedTimers({ timers }: BrokerStateMachine, { topic, queueId }: QueueState): HiddenMessages {
   return {
     hasUnit: (baseOffset, position, dueMs) =>
@@ -32,7 +36,7 @@ function endedTimers({ timers }: BrokerStateMachine, { topic, queueId }: QueueSt
   };
 }
 
-/** A gap may have lost the mark of its letter. */
+/** A removed dead letter has a mark. A letter in a gap may have lost its mark, and so is hidden, too. */
 function removedLetters({ retries }: BrokerStateMachine, { topic, gaps }: QueueState): HiddenMessages | undefined {
   const group = topic.name.slice(DLQ_TOPIC_PREFIX.length);
   if (gaps.length === 0 && retries.countSettled(group) === 0) return undefined;
@@ -40,14 +44,14 @@ function removedLetters({ retries }: BrokerStateMachine, { topic, gaps }: QueueS
 }
 
 /**
- * A removal is for one group. While another one has not removed the message, it is still a message of the topic. In a
- * queue that no group reads, the removals of deleted groups count.
+ * A removal is for one group, so a message is hidden only if each group that reads the queue has removed it. In a queue
+ * that no group reads, the removals of deleted groups count.
  */
 function removedJobs(state: BrokerStateMachine, queue: QueueState, from: number): HiddenMessages | undefined {
   const removers = removersIn(state, queue);
   if (removers.size > 1) removers.delete(DELETED_GROUPS);
 
-  // A read with a filter takes no shortcut, so one old removal must not slow all later reads.
+  // Reads are slower while they must check each message. So a removal before `from` must not cause such checks.
   const ofRemovers = Array.from(removers, (group) => new QueueEnds(state, group, queue));
   if (ofRemovers.length === 0 || !ofRemovers.every((ends) => ends.mayHaveRemovedFrom(from))) return undefined;
 

@@ -13,7 +13,7 @@ import { placeOf } from '../pop/state/pop-queue.ts';
 import type { OffsetRun } from '../state/commands.ts';
 import type { EarlierCopies } from './earlier-copies.ts';
 
-/** Jobs in one entry, which is applied in one turn. */
+/** Jobs in one entry. Apply handles an entry in one turn of the event loop, so it must not be large. */
 const PER_ENTRY = 1_024;
 
 interface Outcome {
@@ -27,12 +27,16 @@ export interface Removed {
   readonly mayHaveMissed: boolean;
 }
 
-/** Proposes the removal of the jobs that one request has found. Each kind is removed as a single job of its kind is. */
+/**
+ * Proposes the removal of the jobs that one request of `bulk-removal.ts` or `forced-removal.ts` has found. A delayed
+ * job is cancelled, a dead letter is marked as removed, and a job in its queue enters the table of removed jobs.
+ */
 export class Removals {
   readonly #scope: Scope;
   readonly #commands: PendingCommands;
   readonly #asked: Asked;
   #removed = 0;
+  /** A timer was no longer at its position: it was delivered, or retention has relocated it. */
   #hasMetDelivered = false;
 
   constructor(scope: Scope, commands: PendingCommands, session: Session) {
@@ -42,7 +46,8 @@ export class Removals {
   }
 
   /**
-   * Call it in the turn in which the search has ended.
+   * Removes jobs of one state. Call it in the turn in which the search has ended, so that it notices each later
+   * relocation of timers.
    * @throws LedgerError TOO_MANY, BAD_REQUEST, and any error of a command
    */
   async of(state: RemovableState, jobs: readonly Candidate[], copies: EarlierCopies): Promise<Removed> {
@@ -76,7 +81,7 @@ export class Removals {
 
     for (let at = 0; at < jobs.length; at += PER_ENTRY) {
       const piece = jobs.slice(at, at + PER_ENTRY);
-      // Runs of offsets take far less log than single revocations, but pass over the jobs that workers have.
+      // `popRemoveRuns` takes far less log than a `popRevoke` for each job, but it leaves the jobs that workers have.
       await this.#skip(piece.filter((job) => stateOf(job).state !== 'inProgress'));
 
       const running = piece.filter((job) => isUnfinished(stateOf(job)));
@@ -134,7 +139,7 @@ export class Removals {
     this.#removed += results.filter((each) => each === 0).length;
   }
 
-  /** In one entry. */
+  /** Proposes the commands in one entry. */
   #propose(commands: readonly PlainCommand[]): Promise<Outcome[]> {
     const requests: Proposed[] = [];
     const outcomes = commands.map(

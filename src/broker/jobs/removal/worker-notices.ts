@@ -14,11 +14,14 @@ import type { Checkpoint } from '../pop/state/checkpoints.ts';
 const CONFIRM_MS = 8_000;
 /** Workers renew their jobs as soon as they find a new leader, and need up to this time to find it. */
 const RECONNECT_MS = 3_000;
-/** A default reservation. After it, each job that a worker still holds has been renewed at the new leader. */
+/**
+ * The default time for which a worker has a job without renewing it. After it, each job that a worker still holds has
+ * been renewed at the new leader, which then knows the job's worker.
+ */
 const RESERVATION_MS = 70_000;
-/** A notice stays open until its worker confirms it or loses its connection. */
+/** The most notices that may be open. A notice stays open until its worker confirms it or loses its connection. */
 const MAX_OPEN = 100_000;
-/** The clients that answer a notice. Brokers refuse those before 0.8.0. */
+/** The clients that answer a notice: ours, after 0.8. Brokers refuse clients before 0.8.0, so those need no test. */
 const CONFIRMING_AGENT = /^ledgermq-node\/(?!0\.8\.)/;
 
 const listens = ({ closed, agent }: Session): boolean => !closed && CONFIRMING_AGENT.test(agent);
@@ -42,9 +45,9 @@ interface Notice {
 export class WorkerNotices implements Lifecycle {
   readonly #context: BrokerContext;
   readonly #registry: ConsumerRegistry;
-  /** By id. */
+  /** The notices that workers have not confirmed yet, by their ids. */
   readonly #open = new Map<string, Notice>();
-  /** One for each removal whose entries are not applied yet. */
+  /** One for each removal whose entries are not applied yet. Each collects the workers whose jobs apply revokes. */
   readonly #observers = new Set<(group: string, checkpoint: Checkpoint) => void>();
   #count = 0;
   /** When this leader took over from one that may have had workers, monotonic. */
@@ -82,8 +85,9 @@ export class WorkerNotices implements Lifecycle {
   }
 
   /**
-   * Stops the follow-ups of jobs whose removal by key has just been proposed. If their workers heard of it only after
-   * the commit, a chain of jobs that are quicker than a commit would always be one job ahead.
+   * Tells workers early that a removal by key is proposed, so that their handlers add no further jobs with that key. If
+   * they heard of it only after the commit, a chain of jobs that are quicker than a commit would always be one job
+   * ahead.
    */
   proposed(subject: Subject, jobs: readonly Candidate[]): void {
     if (subject.key === undefined) return;
@@ -130,6 +134,7 @@ export class WorkerNotices implements Lifecycle {
     );
   }
 
+  /** A worker has stopped the handlers that a notice was about. */
   confirm(session: Session, id: string): void {
     if (this.#open.get(id)?.session === session) this.#end(id);
   }

@@ -13,9 +13,9 @@ export type Tombstone = readonly [id: string, json: string];
 
 export const NOTE_COMMANDS = {
   /**
-   * Indexes the notes whose receipts are valid; a result also acknowledges its job. The results of the command are the
-   * positions of the other notes. It never shares its entry, and its notes have different hashes. So the index cannot
-   * lead to a note that was refused.
+   * Indexes the notes whose receipts are valid; a result also acknowledges its job. Apply returns the indexes in
+   * `notes` of the others, which it refuses. The command never shares its entry, and its notes have different hashes.
+   * So the key index cannot lead to a note that was refused.
    */
   popNotes: command(
     250,

@@ -10,14 +10,14 @@ interface Tables {
 }
 
 /**
- * The topics whose jobs have reported progress. In all others, a worker need not ask for that of an earlier attempt,
- * which would cost it a round of consensus.
+ * The topics whose jobs have reported progress. In all other topics, a worker need not ask for the progress of an
+ * earlier attempt, which would cost it a round of consensus. And without any such topic, a trim need not copy progress.
  */
 export class ProgressTopics implements StateTable {
   readonly name = 'progressTopics';
   readonly level = LevelOf.progressTopics;
   readonly #tables: Tables;
-  /** By topic id: the position behind which the log has no progress of it. */
+  /** By topic id: the position behind which the log has no progress of that topic. A row goes with its topic. */
   readonly #newest = new Map<number, number>();
 
   constructor(tables: Tables) {
