@@ -23,7 +23,7 @@ import type { EventParts } from './parts.ts';
 import { type TakenIds, takenHash } from './state/taken-ids.ts';
 import type { EventTexts } from './texts.ts';
 
-/** The newest entries that are read for one id. It shares them with its neighbours, and with other groups. */
+/** Only the newest entries are read for one id. The id shares its hash with its neighbours, and with other groups. */
 const SEARCH = {
   fromTimeMs: 0,
   toTimeMs: Number.MAX_SAFE_INTEGER,
@@ -40,7 +40,10 @@ export interface FormerPlace {
   readonly expiresAtMs: number;
 }
 
-/** The ids that an entry must repeat if it delivers the jobs of this read to the group. */
+/**
+ * The ids that an entry must repeat if it delivers the jobs of this read to the group. Jobs that were stored after the
+ * last place at which the log can be trimmed need none: no trim can separate them from their delivery.
+ */
 export function takenIdsOf(segments: Segments, group: string, queueId: number, read: ReadResult): TakenIds[] {
   const { batches, raw: bytes, headroomBytes, nextOffset } = read;
   const lastPlace = segments.starts.at(-1);
@@ -74,7 +77,7 @@ function lastExpiryOf(first: ReadMessage, count: number): number {
   return lastMs;
 }
 
-/** For a command that ends a job which may never have been delivered. */
+/** Adds a job's id to the envelope of a command that ends the job, because it may never have been delivered. */
 export function repeatingId(asked: Asked, queueId: number, offset: number, { high, low }: MessageId): Asked {
   return repeating(asked, [[queueId, offset, 1, high, low]]);
 }

@@ -15,7 +15,7 @@ import { type Fact, inOrder, type JournalReader } from './journal-reader.ts';
 import { type EventParts, journalOf, MAX_TEXT_BYTES, sizeOf } from './parts.ts';
 import { errorOf } from './texts.ts';
 
-/** The history of one job in one group. Use one object for one request. */
+/** Builds the answer to `history()` of a job queue, for one job in one group. Use one object for one request. */
 export class History {
   readonly #parts: EventParts;
   readonly #runs: JobRuns;
@@ -81,7 +81,10 @@ export class History {
     return inOrder([...shown, ...lines.facts]);
   }
 
-  /** A dead letter outlasts the events of its job, and has its last error with it. */
+  /**
+   * The job's dead letters for which the journal has no event any more. A dead letter outlasts the events of its job,
+   * and has the last error, so its event can be made from the letter itself.
+   */
   #lettersWithoutEvent(runs: readonly JobRun[]): Sighting[] {
     const deaths = runs.flatMap(({ facts }) => facts.filter(({ type }) => type === 'deadLetter'));
     const known = new Set(deaths.map(({ timeMs }) => timeMs));
@@ -90,7 +93,7 @@ export class History {
     return letters;
   }
 
-  /** Takes the letters after a time from the end of the list, and makes their events. */
+  /** Removes the letters that are later than `afterMs` from the end of `letters`, and yields their events. */
   async *#deathsAfter(afterMs: number, letters: Sighting[], isHidden: boolean): AsyncGenerator<EventRow> {
     const { context, reader } = this.#parts;
     while ((letters.at(-1)?.timeMs ?? 0) > afterMs) {

@@ -17,14 +17,20 @@ interface Place extends Pick<Sighting, 'queue' | 'offset' | 'expiresAtMs'> {
   readonly sighting?: Sighting;
 }
 
-/** A job's events at one offset, from being stored to an end. A retry of its dead letter stores it for a further run. */
+/**
+ * One *run* of a job: its events at one offset, from being stored to an end. A retry of its dead letter stores the job
+ * again, and begins a further run.
+ */
 export interface JobRun extends Place, Facts {
-  /** When it has begun, as far as that is known. */
+  /** The log time at which the run has begun, as far as that is known. */
   readonly sinceMs: number;
   readonly isRemoved: boolean;
 }
 
-/** Finds the runs of one job, and reads their events from the journal. Use one object for one request. */
+/**
+ * Finds the runs of one job, and reads their events from the journal. They give the job's history, and its state once
+ * retention has deleted its message. Use one object for one request.
+ */
 export class JobRuns {
   readonly trace: Trace;
   readonly texts: EventTexts;
@@ -39,7 +45,7 @@ export class JobRuns {
     this.texts = new EventTexts(parts.entries);
   }
 
-  /** @returns oldest first, and without the lines of handlers @throws LedgerError REPAIRING */
+  /** @returns the runs, oldest first, without the lines that handlers have logged @throws LedgerError REPAIRING */
   async of(group: string): Promise<JobRun[]> {
     const runs: JobRun[] = [];
     for (const place of await this.#placesOf(group)) {
@@ -60,6 +66,7 @@ export class JobRuns {
     // A message that retention has copied is seen twice. The original, which is found last, knows more.
     const seen = sightingsFor(group, this.trace).filter(({ queue }) => queue.topic === topic);
     const places: Place[] = seen.toReversed().map((sighting) => ({ ...sighting, sighting }));
+    // If only replays are left, or nothing, the first place must come from other entries (`former-places.ts`).
     if (places.some((place) => !isReplay(place))) return distinct(places);
 
     this.#former ??= formerPlacesOf(this.#parts, this.texts, topic, this.#id);
@@ -118,8 +125,8 @@ function distinct<T extends Pick<Place, 'queue' | 'offset'>>(places: readonly T[
 }
 
 /**
- * Adds what the resets of its queue have done to the job at `offset`. One that passes an unfinished job skips it. One
- * that goes back to the job lets it begin again, which is no event if the job has not begun.
+ * Adds what the resets of its queue have done to the job at `offset`. A reset that passes an unfinished job skips it. A
+ * reset that goes back to the job lets it begin again, which is no event if the job has not begun.
  * @param staysRemoved false: a removal has ended with the deletion of the group
  */
 function withResets(facts: readonly Fact[], resets: readonly Fact[], offset: number, staysRemoved: boolean): Fact[] {

@@ -17,13 +17,16 @@ interface Repeated {
 }
 
 /**
- * An attempt can outlast the segment of its delivery, and retention would then delete the ids of its jobs too early
- * (`former-places.ts`). So in each later segment, one renewal repeats them. No renewal waits for the read of the ids:
- * the first one starts it, and the next one has its result.
+ * Keeps the jobs of a long attempt findable by their ids. An attempt can outlast the segment of its delivery, and
+ * retention would then delete the ids that the delivery has repeated (`former-places.ts`). So in each later segment,
+ * one renewal repeats them again; `../pop/settling/pop-receipts.ts` asks for that.
+ *
+ * No renewal waits for the read of the ids: the first one starts the read, and the next one has its result.
  */
 export class LongAttempts {
   readonly #context: BrokerContext;
   readonly #reader: Reader;
+  /** By delivery. An entry goes when its delivery has ended and is garbage collected. */
   readonly #repeated = new WeakMap<DeliveryState, Repeated>();
 
   constructor(context: BrokerContext, reader: Reader) {

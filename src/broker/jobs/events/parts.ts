@@ -7,7 +7,7 @@ import type { Reader } from '../../streams/pull/reader.ts';
 import { QueueEnds } from '../state/queue-ends.ts';
 import { JournalReader } from './journal-reader.ts';
 
-/** Of the errors, stacks, lines and results in one answer. */
+/** The limit for all errors, stacks, lines and results in one history or page of events. */
 export const MAX_TEXT_BYTES = 1024 * 1024;
 
 export interface EventParts {
@@ -23,6 +23,7 @@ export function journalOf({ ids, context }: EventParts, group: string, topic: Pi
   return new JournalReader(ids, context.state.journal.ownerOf(group, topic.id), context.state);
 }
 
+/** Whether the group has, or may have, removed the job. Its texts must then stay hidden. */
 export function isRemovedAt(
   { context }: Pick<EventParts, 'context'>,
   group: string,

@@ -6,8 +6,8 @@ const BLOCK = 4_096;
 const COUNT = 1;
 
 /**
- * Runs that are also counted by blocks of offsets. Each lag subtracts the removed jobs, so it must not take a step for
- * each of their runs.
+ * The runs of removed offsets in one queue (`removed-jobs.ts`), which are also counted by blocks of offsets. Each
+ * computation of a lag subtracts the removed jobs, so counting them must not take a step for each run.
  */
 export class CountedRuns extends OffsetRuns {
   readonly #blocks = new SortedRows(2);

@@ -5,7 +5,10 @@ import type { REMOVAL_COMMANDS } from './commands.ts';
 
 const PASSED_OVER: ReadonlySet<number> = new Set([ERRORS.JOB_RUNNING.number, ERRORS.MESSAGE_NOT_FOUND.number]);
 
-/** Applies a bulk as single removals, so that both decide alike. The leader bounds the size of a command. */
+/**
+ * Applies `popRemoveRuns`, the command of `removeAll()`, as one `popRemove` for each job, so that both commands decide
+ * alike. The leader bounds the size of a command.
+ */
 export function runRemovals(pop: PopTable): CommandHandler<typeof REMOVAL_COMMANDS> {
   return {
     handle({ group, topicId, queueId, runs }, entry, placed) {

@@ -22,7 +22,10 @@ interface Tables extends AtFeatureLevel {
 export class SkippedJobs {
   /** Jobs that have expired, were filtered out, were passed by a reset, or became dead letters. */
   readonly jobs: RunTable = new RunTable('skippedJobs', LevelOf.skippedJobs);
-  /** One run in a row: the oldest jobs, whose ends are forgotten. The offsets of groups bound its rows. */
+  /**
+   * For each group and queue, one run: the oldest jobs, whose ends are forgotten. It needs no limit, because it has at
+   * most as many rows as groups have offsets.
+   */
   readonly forgotten: RunTable = new RunTable('forgottenEnds', LevelOf.skippedJobs);
   /** The part of `forgotten` in which jobs may have been removed. */
   readonly maybeRemoved: RunTable = new RunTable('forgottenRemovals', LevelOf.skippedJobs);
@@ -59,7 +62,7 @@ export class SkippedJobs {
     if (this.isRecording) this.forgotten.addRun(place, this.minOffsetOf(place), end);
   }
 
-  /** The same, where some of those jobs were removed. */
+  /** Like forget(), if some of those jobs were removed. They must stay hidden. */
   forgetRemovals(place: PopQueueAddress, end: number): void {
     this.forget(place, end);
     if (this.isRecording) this.maybeRemoved.addRun(place, this.minOffsetOf(place), end);

@@ -23,8 +23,9 @@ export const readsTopic = (group: GroupState | undefined, { id, queues }: TopicS
   group !== undefined && queues.some(({ queueId }) => group.offsets.has(queueKey(id, queueId)));
 
 /**
- * The consumer groups that pop. A group that has got a message shows in the pop table, so only the others need a row
- * here: registered ones, and those whose workers were idle. A row ends with its group.
+ * Tells which consumer groups consist of workers, and so are job queues and no streams. A group that has got a message
+ * shows in the pop table, so only the others need a row here: registered ones (`../registration.ts`), and those whose
+ * workers were idle. A row ends with its group.
  */
 export class WorkerGroups implements StateTable, CommandHandler<typeof WORKER_COMMANDS> {
   readonly name = 'workerGroups';
@@ -40,7 +41,7 @@ export class WorkerGroups implements StateTable, CommandHandler<typeof WORKER_CO
     return this.#names.has(group) || this.#tables.pop.queuesOf(group) !== undefined;
   }
 
-  /** Sorted by name. */
+  /** The groups of workers that read a topic, sorted by name. */
   of(topic: TopicState): string[] {
     const consumers = this.#tables.groups.consumersOf(topic);
     return consumers.filter((group) => this.has(group.name) && readsTopic(group, topic)).map(({ name }) => name);
@@ -74,7 +75,7 @@ export class WorkerGroups implements StateTable, CommandHandler<typeof WORKER_CO
     const missing = topic.queues.filter(({ queueId }) => group?.offsets.has(queueKey(topicId, queueId)) !== true);
     if (groups.offsetCount + missing.length > StateLimits.maxOffsets) return 'TOO_MANY';
 
-    // Queues that were added after the group began hold only jobs for it.
+    // Only a group that is new to the topic skips. Queues that were added after it began have only jobs meant for it.
     const skips = begin === 'last' && missing.length === topic.queues.length;
     for (const { queueId, minOffset, nextOffset } of missing) {
       // Only the first one can fail, at the maximum number of groups.

@@ -1,4 +1,7 @@
-/** Refuses a cursor from which a follower would miss or repeat events. */
+/**
+ * Refuses a cursor from which a follower would miss or repeat events. A follower is a program that reads a job queue's
+ * events; `../service.ts` explains its cursor, which has an origin and a place.
+ */
 import { LedgerError } from '../../../../protocol/errors.ts';
 import type { EventOrigin } from '../../../../protocol/operations/job-events.ts';
 import type { ListPlace } from '../../../../protocol/operations/job-lists.ts';
@@ -21,7 +24,11 @@ export function originOf({ shift }: BrokerStateMachine, { id, incarnation }: Top
   return { topicId: id, incarnation, shift: shift.current };
 }
 
-/** @param topic has the name that the follower asks for @throws LedgerError OFFSET_OUT_OF_RANGE */
+/**
+ * Checks that the cursor was made for this topic and this log.
+ * @param topic the one that now has the name that the follower asks for
+ * @throws LedgerError OFFSET_OUT_OF_RANGE
+ */
 export function checkOrigin(state: BrokerStateMachine, origin: EventOrigin, topic: TopicState | undefined): void {
   if (origin.shift !== state.shift.current) throw eventsLost(state, LOST_END);
 
@@ -32,7 +39,8 @@ export function checkOrigin(state: BrokerStateMachine, origin: EventOrigin, topi
 }
 
 /**
- * Call it after the read, because a trim can overtake that.
+ * Checks that the journal has all events after a place. Call it after the read, because a trim during the read can
+ * delete events.
  * @param after empty for a topic that has come to this broker group since the follower's last page
  * @throws LedgerError OFFSET_OUT_OF_RANGE
  */

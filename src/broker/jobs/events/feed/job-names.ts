@@ -15,9 +15,12 @@ import type { EventTexts } from '../texts.ts';
 export interface JobName {
   readonly msgId: string;
   readonly tag?: string | undefined;
-  /** The message is a job of this group alone. */
+  /** Set if the message is a replay for this group alone. It is no job of the other groups. */
   readonly onlyGroup?: string | undefined;
-  /** Only if its message is deleted: a crowded table of removed jobs forgets such jobs first. */
+  /**
+   * Set only if the message is deleted. It comes from the journal, because a crowded table of removed jobs forgets such
+   * jobs first.
+   */
   readonly isRemoved?: boolean;
 }
 
@@ -26,7 +29,10 @@ interface Batch {
   readonly messages: BatchReader;
 }
 
-/** Reads the ids and tags of jobs. Use one object for one request: it keeps what it has last read of each queue. */
+/**
+ * Reads the ids and tags of jobs for a page of events, because the journal names a job only by its offset. Use one
+ * object for one request: it caches what it has last read of each queue.
+ */
 export class JobNames {
   readonly #parts: EventParts;
   readonly #locator: Locator;
@@ -68,7 +74,10 @@ export class JobNames {
     return nameAt(this.#delayed, messageIndex);
   }
 
-  /** The delivery or removal of an old job repeats its id, but not its tag (`../former-places.ts`). */
+  /**
+   * For a job whose message is deleted. The entry that has delivered or removed it repeats its id, but not its tag
+   * (`../former-places.ts`).
+   */
   async #asRepeated(queue: QueueState, offset: number): Promise<JobName | null> {
     const base = offset - (offset % BLOCK);
     let block = this.#blocks.get(queue);

@@ -15,21 +15,25 @@ import { Walks } from './walks.ts';
 
 const MAX_READ_MS = 1_000;
 /**
- * These events need no delivery, so no entry may repeat the id of their job. Retention can delete an old job right after
- * such an event, and to fail then would stop followers that are only seconds behind.
+ * These events are shown even without the id of their job. They need no delivery, so perhaps no entry has repeated that
+ * id. Retention can delete an old job right after such an event, and an error would then stop followers that are only
+ * seconds behind.
  */
 const MAY_LACK_ID: ReadonlySet<Fact['type']> = new Set(['removed', 'hastened']);
 
 type Request = RequestBody<'jobEvents'>;
 type Read = Pick<ResponseBody<'jobEvents'>, 'events' | 'next' | 'isBehind'>;
 
-/** Lies behind the events of all applied entries, and before those of all later ones. */
+/** The place that lies behind the events of all applied entries, and before those of all later ones. */
 export const endOfLog = ({ logTimeMs, endPosition }: BrokerStateMachine): ListPlace => [logTimeMs, endPosition];
 
 const bytesOf = (rows: readonly EventRow[]): number =>
   rows.reduce((sum, row) => sum + sizeOf(row) + (row.tag?.length ?? 0), 0);
 
-/** Reads one page of a job queue's events, up to the end that the log had when the object was made. */
+/**
+ * Reads one page of a job queue's events for `../service.ts`, up to the end that the log had when the object was made.
+ * The journal gives the events (`walks.ts`), and the log gives their jobs' ids (`job-names.ts`) and their texts.
+ */
 export class PageReader {
   readonly #parts: EventParts;
   readonly #request: Request;
@@ -102,7 +106,10 @@ export class PageReader {
     return { events, next: this.#end, isBehind: false };
   }
 
-  /** The newest events that are found in time, oldest first. They are for display, so nameless ones are left out. */
+  /**
+   * The newest events that are found in time, oldest first. They are only for display, so an event whose job's id is
+   * lost is left out, and is no error.
+   */
   async #latest(count: number): Promise<EventRow[]> {
     const { scheduler } = this.#parts.context;
     let newest: Fact[] = [];
@@ -132,7 +139,7 @@ export class PageReader {
     return this.#parts.context.clock.monotonicMs() >= this.#deadlineMs;
   }
 
-  /** Entries that were applied during the read may have the same log time as the end. */
+  /** An entry that was applied during the read may have the same log time as `#end`, so the position decides. */
   #isWanted({ type, position }: Fact): boolean {
     return this.#request.types.includes(type) && position < (this.#end[1] as number);
   }
@@ -175,7 +182,10 @@ export class PageReader {
   }
 }
 
-/** A read of a job that retention has just moved or deleted fails with the code that means a lost cursor here. */
+/**
+ * A read of a job that retention has just relocated or deleted fails with OFFSET_OUT_OF_RANGE. A follower would take
+ * that code for a lost cursor, so it becomes NOT_READY, and the follower asks again.
+ */
 function askAgainIfMoved(error: unknown): never {
   const isMoved = error instanceof LedgerError && error.code === 'OFFSET_OUT_OF_RANGE';
   throw isMoved ? new LedgerError('NOT_READY', error.detail) : error;

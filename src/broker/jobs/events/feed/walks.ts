@@ -1,7 +1,7 @@
 import type { JournalReader, Step } from '../journal-reader.ts';
 import { MARK_MS } from '../state/journal.ts';
 
-/** After so many reads in a row without an event of the queue, its marks are the quicker way. */
+/** After so many reads in a row without an event of the queue, it is quicker to follow its marks. */
 const MAX_EMPTY_READS = 4;
 /** Marks are chained from the newest to the oldest. So they are looked up in windows, which grow by this factor. */
 const WINDOW_GROWTH = 8;
@@ -11,7 +11,11 @@ const MAX_WINDOW_MS = 4 * 3_600_000;
 
 const periodOf = (timeMs: number): number => timeMs - (timeMs % MARK_MS);
 
-/** Walks over the events of one job queue up to a log time, and passes over the periods in which it has none. */
+/**
+ * Walks over the events of one job queue up to a log time, for `page-reader.ts`. The journal has the events of all
+ * queues together, so a quiet queue would have to read those of the busy ones. But a queue has a *mark* in each second
+ * (a *period*) in which it has an event, and the walk uses these to pass over the other periods.
+ */
 export class Walks {
   readonly #own: JournalReader;
   readonly #delayed: JournalReader;

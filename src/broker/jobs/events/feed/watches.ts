@@ -16,7 +16,7 @@ interface Wanted {
   readonly fromMs: number;
 }
 
-/** Notes the first wanted event since it was opened. */
+/** Records the first wanted event since it was opened. */
 export interface Watch extends Disposable {
   /** The log time of that event; null: there was none. */
   readonly firstEventMs: number | null;
@@ -29,10 +29,13 @@ interface OpenWatch extends Wanted {
   readonly end: () => void;
 }
 
-/** The requests that wait for events. A watch exists only as long as its request. */
+/**
+ * The requests that wait for the next event of a job queue (long polling). `../service.ts` opens a watch for each, and
+ * disposes of it when the request ends.
+ */
 export class Watches {
   readonly #deadlines: Deadlines;
-  /** By the hashes of their owners. A collision only costs a read. */
+  /** By the hashes of their owners, which are pairs of a group and a topic. A collision only costs a read. */
   readonly #byOwner = new Map<number, Set<OpenWatch>>();
   readonly #bySession = new Map<Session, Set<OpenWatch>>();
   #count = 0;

@@ -53,13 +53,15 @@ export interface JournalItem {
   readonly heldMs: number;
 }
 
-/** A consumer group in a topic. */
+/** The job queue that an item belongs to: a consumer group in a topic. */
 export class Owner {
   readonly group: string;
   readonly topicId: number;
+  /** The first bytes of its items: the topic's id, and a hash of the group's name. */
   readonly bytes: Uint8Array = new Uint8Array(OWNER_BYTES);
   /** Enters the hashes of all its chains, and is itself the hash of the chain of its marks. */
   readonly hash: number;
+  /** The last period in which this replica has written a mark for it. */
   markedPeriod = -1;
 
   constructor(group: string, topicId: number) {
@@ -183,7 +185,7 @@ export class JobJournal {
     this.#mask |= 1 << (offset - base);
   }
 
-  /** The same for each unfinished job of the checkpoint within [from, to). */
+  /** Like add(), for each unfinished job of the checkpoint within [from, to). */
   addLeft(
     type: JournalEvent,
     place: PopQueueAddress,
@@ -235,7 +237,10 @@ export class JobJournal {
     return owner;
   }
 
-  /** An attempt whose worker has not reported ended with its reservation, although a later entry records that. */
+  /**
+   * How long the attempt has lasted. If its worker has not reported, it ended with its invisible time, although only a
+   * later entry records that.
+   */
   #heldMsOf(type: JournalEvent, { delivery, invisibleUntilMs, isHeld }: Checkpoint): number {
     if (delivery.sinceMs === 0 || !isHeld) return 0;
     const mayBeUnreported = type === 'lost' || type === 'deadLetter';
