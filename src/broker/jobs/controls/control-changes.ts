@@ -23,13 +23,14 @@ export interface Deliveries {
 }
 
 /**
- * Follows changes of the controls at the leader: notifies consumers, wakes their parked requests, and ends pauses whose
- * time is over.
+ * Follows changes of a consumer group's controls (its settings, pause and limits) at the leader: notifies consumers,
+ * wakes their parked requests, and ends pauses whose time is over.
  */
 export class ControlChanges implements Lifecycle {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
   readonly #deliveries: Deliveries;
+  /** The groups whose consumers are still to be notified. */
   readonly #changed = new Set<string>();
   /** Groups that were paused at their last change, each with the deadline of its pause. */
   readonly #paused = new Map<string, Deadline>();
@@ -42,7 +43,8 @@ export class ControlChanges implements Lifecycle {
     context.state.controls.onChange = (group) => {
       if (!context.leadership.ready) return;
       this.#changed.add(group);
-      // Here already: a pause that begins and ends before the change is followed may have parked pulls, too.
+      // The pause is recorded here and not in #follow(). It may end before that runs, and the pulls that it has parked
+      // must still be woken.
       if (context.state.controls.isPaused(group)) this.#arm(group);
       deliveries.wakePops(group);
     };
@@ -91,6 +93,7 @@ export class ControlChanges implements Lifecycle {
     this.#isFollowing = false;
   }
 
+  /** Records a group as paused, and sets the deadline for the end of its pause, if that has one. */
   #arm(group: string, leastMs = 1): void {
     const { deadlines, replica, state } = this.#context;
     const deadline = this.#paused.getOrInsertComputed(group, () => ({

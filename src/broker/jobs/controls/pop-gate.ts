@@ -46,7 +46,8 @@ interface Throttling {
 }
 
 /**
- * Applies a group's controls to its pops, at the leader.
+ * Applies a group's controls to its pops, at the leader: its pause, order, fairness, rate and concurrency. The pop
+ * service calls admit() before each search, and reserve() when the search has found messages.
  *
  * Apply need not check the limits again. A ready leader has applied all deliveries of earlier terms, and counts its own
  * from their admission on: first as reserved, then in the replicated state. For a moment a delivery counts twice, but
@@ -61,9 +62,12 @@ export class PopGate {
   readonly #orders: WorkerOrders;
   readonly #wake: (topicId: number, group: string) => void;
   readonly #dueAtMs: LoanParts['dueAtMs'];
-  /** The groups whose pops need order, for explanations. */
+  /** The groups whose pops each seal has held back. Only the descriptions and the health of groups read it. */
   readonly #stopping = new WeakMap<Seal, Set<string>>();
-  /** Messages of open permits, by keyOf(). A permit outlives a change of its limit, and even the leadership. */
+  /**
+   * The messages that running attempts have reserved under a limit, by keyOf(). They count until the attempt ends, even
+   * after a change of the limit or of the leader.
+   */
   readonly #reserved = new Map<string, number>();
   readonly #throttlings = new WeakMap<LimitShare, Throttling>();
   /** Offsets whose acknowledgements are proposed. */
@@ -120,6 +124,8 @@ export class PopGate {
 
   #limit(pop: GatedPop, topic: TopicState, share: LimitShare, logTimeMs: number): number | null {
     const { group, maxMessages } = pop.request;
+    // After a job queue has moved, a closed broker group may still have jobs, and needs a loan of the limit for them.
+    // `elsewhere` is the number of jobs that other broker groups run under this share of the limit.
     const borrows = this.borrower.borrows(group, topic);
     const dueAtMs = borrows ? this.#dueAtMs(topic, pop.request) : 0;
     if (dueAtMs > logTimeMs) return dueAtMs;
@@ -142,8 +148,8 @@ export class PopGate {
   }
 
   /**
-   * The other broker group knows neither this one's rate nor the keys of its jobs, so it must wait until those have no
-   * effect any more.
+   * For loans: how much of the limit this broker group still uses, as a number of jobs or ALL_IN_USE. The other broker
+   * group knows neither this one's rate nor the keys of its jobs, so it must wait until those have no effect any more.
    */
   #running(group: string, topic: TopicState): number {
     const { replica, state } = this.#context;
@@ -205,8 +211,8 @@ export class PopGate {
   }
 
   /**
-   * Call it just before the delivery is proposed. If the log has no room for the charge, it has none for the delivery
-   * either.
+   * Proposes the entry that charges a delivery to the group's rate. Call it just before the delivery is proposed. If
+   * the log has no room for the charge, it has none for the delivery either.
    */
   charge({ group, topic, messages: permitted }: Permit, messages: number): void {
     if (messages === 0 || !this.limitsRate(group, topic)) return;
@@ -216,7 +222,10 @@ export class PopGate {
     );
   }
 
-  /** Takes back the charges for a job that waits for others. Call it just before its return is proposed. */
+  /**
+   * Takes back the charges to the rates for a job that cannot run yet, because it waits for its parts. Call it just
+   * before its return is proposed.
+   */
   refund(topic: string, [group, topicId, queueId, id, offset]: PopReceipt): void {
     const { replica, state } = this.#context;
     const popped = state.pop.queue(group, topicId, queueId);
@@ -229,7 +238,7 @@ export class PopGate {
       this.#commands.propose({ type: 'groupRateCharge', group, topic, messages: -1 }, () => this.#wake(topicId, group));
   }
 
-  /** Messages were acknowledged, have failed or were returned, so their places may be free. */
+  /** Messages were acknowledged, have failed or were returned. Wakes the pops that a limit may have held back. */
   settled(group: string, topic: string): void {
     if (this.limitsConcurrency(group, topic) || this.isFair(group, topic))
       this.#wake(this.#context.state.topics.named(topic)?.id ?? 0, group);
@@ -252,6 +261,7 @@ export class PopGate {
     return this.#shareOf(group, topic)?.hasRate === true;
   }
 
+  /** A limit as operators see it: with the messages in progress, and whether it is reached. */
   useOf(group: string, share: LimitShare): LimitUse {
     const { clock, replica, state } = this.#context;
     const logTimeMs = replica.logTimeMs();

@@ -23,7 +23,7 @@ import { type CONTROL_COMMANDS, UNCHANGED } from './state/commands.ts';
 import { haveSameAmounts, type LimitCommand, ownCountOf, packSettings, UNTIL_RESUMED } from './state/group-controls.ts';
 import { packAmounts } from './state/own-limits.ts';
 
-/** A part of the list ends when it has this many groups and limits. */
+/** A page of the list ends when it has this many groups and limits. */
 const PART_ROWS = 500;
 
 const TOO_MANY = `a broker group keeps settings, pauses or limits of ${StateLimits.maxControlledGroups} consumer groups, and ${StateLimits.maxGroupLimits} limits, at most, and those of ${MAX_OWN_LIMITS} single keys in one queue: remove some (\`ledgermq group controls\` lists them)`;
@@ -38,8 +38,9 @@ const BAD_REQUESTS: Partial<Record<ControlCommand['type'], string>> = {
 type ControlCommand = CommandsIn<typeof CONTROL_COMMANDS>;
 
 /**
- * Handles requests about the controls of consumer groups. They take effect in PopGate, in the pull service and in the
- * retry service; ControlChanges tells the consumers.
+ * Handles the requests that change or list the *controls* of consumer groups: their settings, pauses, limits and
+ * fairness. The controls take effect in PopGate, in the pull service and in the retry service; ControlChanges tells the
+ * consumers.
  */
 export class ControlService {
   readonly #context: BrokerContext;
@@ -81,7 +82,7 @@ export class ControlService {
     return this.#change(asking, { type: 'groupResume', group, ifDue: false }, ['consumer group resume', {}]);
   }
 
-  /** Consumers may ask for it so often that it is not logged. */
+  /** A handler pauses its whole group for a time. That may happen so often that no event is written for it. */
   backOff({ group, forMs }: RequestBody<'groupBackOff'>): Answer<'groupBackOff'> {
     checkUserGroupName(group);
     const command = { type: 'groupPause', group, forMs, isBackOff: true } as const;
@@ -160,7 +161,11 @@ export class ControlService {
     return this.#change(asking, command, ['consumer group fairness', { ...key, ...limit, ...pause }]);
   }
 
-  /** A queue's workers and senders may ask for the limit that it has. @throws LedgerError NO_PERMISSION, NOT_READY */
+  /**
+   * Whether the command is to be proposed. Programs often set their queue's limit at each start. So a worker or sender
+   * without the permission to change it may still ask for the limit that is in effect. That request changes nothing.
+   * @throws LedgerError NO_PERMISSION, NOT_READY
+   */
   #mayChange({ session }: Asking, command: LimitCommand): boolean {
     const { access, state } = this.#context;
     const { type, group, topic } = command;
@@ -213,6 +218,7 @@ export class ControlService {
     return perKey !== undefined && !keepsFairness ? ['fairness switched off', { group, topic }] : null;
   }
 
+  /** The other broker groups that share a topic with this one. The client must send them the change, too. */
   #others(): { readonly others?: readonly string[] } {
     const { topics, brokerName } = this.#context.state;
     const others = new Set<string>();

@@ -41,12 +41,16 @@ export function countInvisible(
   }
 }
 
-/** Collects the description of a group that pops, queue by queue. */
+/**
+ * Collects what an operator sees of a group that pops: its consumers, the counts for each topic, and the oldest
+ * messages in progress. ../../streams/groups/describe.ts adds the queues one by one.
+ */
 export class PopSummary {
   readonly #context: Sources;
   readonly #registry: ConsumerRegistry;
   readonly #group: string;
   readonly #topics = new Map<string, Invisible & { lag: number }>();
+  /** The messages that each consumer has. undefined: this leader does not know their consumer. */
   readonly #inProgress = new Map<KnownConsumer | undefined, number>();
   readonly #blocked = new BlockedKeySummary();
   /** The oldest deliveries so far, and others that the next sort removes. */

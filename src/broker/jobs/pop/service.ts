@@ -181,7 +181,7 @@ export class PopService implements Lifecycle {
   readonly #closedWorkers: ClosedWorkers | null;
   readonly #retryCounts: RetryCounts;
   #isDraining = false;
-  /** Adds what the leader knows about the jobs that delivered ones wait for. */
+  /** Adds to an answer what the leader knows about the jobs that the delivered ones wait for. ../flows sets it. */
   withLooks: (pop: OpenPop, parts: readonly Part[]) => readonly Part[] = (_pop, parts) => parts;
   readonly abandoned: AbandonedPops;
   readonly acks: PopAcks;
@@ -416,6 +416,7 @@ export class PopService implements Lifecycle {
     else this.#act(pop, { kind: 'park', topic, forMs: 0, isHeld: false });
   }
 
+  /** Whether a push consumer of a fair group has so many unfinished messages that it gets no more for now. */
   #isSated(consumer: KnownConsumer, group: string, { id, name }: TopicState): boolean {
     if (!this.gate.isFair(group, name)) return false;
     return this.#pushCaches.isFull(consumer, id, this.#context.replica.logTimeMs());
@@ -606,7 +607,10 @@ export class PopService implements Lifecycle {
     session.respond(Op.popEnd, requestId, {});
   }
 
-  /** Costs two look-ups if no pop waits for the topic. */
+  /**
+   * A send is proposed, so parked pops may take its messages ahead. Costs two look-ups if no pop waits for the topic.
+   * @param isGuarded apply stores the batch only if a condition holds, such as a free deduplication key
+   */
   batchProposed(queue: QueueState, index: number, batch: Uint8Array, isGuarded: boolean): void {
     const { topic } = queue;
     const isAwaited = this.#parked.hasAny(topic.id) || this.#arrivals.has(topic);
@@ -622,8 +626,8 @@ export class PopService implements Lifecycle {
   }
 
   /**
-   * A take for a duplicate would be fenced, and so would those behind it. With priorities, lower ones would pass them
-   * meanwhile.
+   * Whether a guarded batch is likely to be stored. A take for a duplicate would be fenced, and so would the takes
+   * behind it. With priorities, lower ones would pass their messages meanwhile, so such a topic never takes the risk.
    */
   #expectsStored({ id: topicId, priorities }: TopicState, body: Uint8Array): boolean {
     const { replica, state } = this.#context;
@@ -673,7 +677,10 @@ export class PopService implements Lifecycle {
     return { group, queue: first.queue, from: first.from, step: 'takeAhead', checkpoint: null, takes };
   }
 
-  /** Keys need no tickets if one pop gets all jobs that could start. */
+  /**
+   * Whether a pop of a fair group may take arriving jobs without their keys. It may if it gets all jobs that could
+   * start, because fairness then has nothing to decide.
+   */
   #isFairAhead(pop: OpenPop, topic: TopicState, takes: readonly Take[], logTimeMs: number): boolean {
     if (pop.isSated() || isLongSearch(topic, { ...pop.request, queueId: -1 })) return false;
     if (!this.#arrivals.isComplete(topic)) return false;

@@ -39,8 +39,9 @@ export const CONTROL_COMMANDS = {
     group: text,
     ifDue: flag,
   }),
+  /** Sets the group's rate and concurrency on a topic. 0 stands for no limit. */
   groupLimit: command(183, LevelOf.groupControls, LIMIT_FIELDS),
-  /** The same, and the group is fair on the topic. The added fields are those of a KeyLimit. */
+  /** A groupLimit that also makes the group fair on the topic. The added fields are the limits of each key. */
   groupFairLimit: command(185, LevelOf.fairKeys, {
     ...LIMIT_FIELDS,
     keyConcurrency: number,

@@ -87,7 +87,7 @@ export class GroupControls implements StateTable, CommandHandler<typeof CONTROL_
   onChange: ((group: string) => void) | null = null;
   readonly #tables: Tables;
   readonly #byGroup = new Map<string, Controls>();
-  /** The own limit of a key counts like that of a group. */
+  /** The limits of all groups, for maxGroupLimits. The own limit or pause of a key counts as one, too. */
   #limitCount = 0;
 
   constructor(tables: Tables) {
@@ -246,7 +246,10 @@ export const ownCountOf = ({ perKey }: TopicLimit): number => perKey?.ofKeys?.le
 const countOf = (limits: Controls['limits']): number =>
   limits.values().reduce((count, { limit }) => count + 1 + ownCountOf(limit), 0);
 
-/** @returns null if the command needs a fair group and this is none, or if it would end the pause of a key unasked */
+/**
+ * The group's limit on a topic after a command.
+ * @returns null if the command needs a fair group and this is none, or if it would end the pause of a key unasked
+ */
 function limitAfter(command: LimitCommand, before: GroupLimit | undefined): GroupLimit | null {
   if (command.type === 'groupKeyLimit') {
     if (before?.perKey === undefined) return null;
@@ -275,7 +278,10 @@ function sharedLimitOf({ topic, messages, perMs, concurrency, part, parts }: Top
   return { topic, messages, perMs, concurrency, part, parts };
 }
 
-/** A request that removes a limit does not know the number of its parts. */
+/**
+ * The result of `groupLimit`, which keeps the fairness that `groupFair` has set. A request that removes a limit does
+ * not know into how many shares it was divided, so `parts` stays then.
+ */
 function withKeptFairness(limit: TopicLimit, before: GroupLimit | undefined): GroupLimit {
   if (before?.keepsFairness !== true) return limit;
   return { ...before, ...limit, parts: isUnbounded(limit) ? before.parts : limit.parts };

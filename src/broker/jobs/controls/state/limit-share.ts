@@ -6,12 +6,17 @@ import type { TopicLimit } from '../../../../protocol/operations/group-controls.
  */
 export type GroupLimit = TopicLimit & { readonly keepsFairness?: true };
 
-/** The allowance of this time may be delivered at once, and at least one message. */
+/** A burst can have the messages that the rate allows in this time, and at least one. */
 const BURST_MS = 100;
 
 /**
- * One broker group's share of a limit. The rate is a leaky bucket in whole numbers, so it does not drift: a message
- * adds `perMs × parts` to the debt, and each millisecond of log time removes `messages`.
+ * One broker group's share of a limit on rate and concurrency. The limit of a spread topic is divided into `parts`
+ * equal shares, which the broker groups enforce without talking to each other. The rates of single keys use this class,
+ * too.
+ *
+ * The rate is a leaky bucket in whole numbers, so it does not drift: a message adds `perMs × parts` to the debt, and
+ * each millisecond of log time removes `messages`. With 100 messages in 1,000 ms and 2 parts, a message adds 2,000 and
+ * each millisecond removes 100. So this share allows one message in 20 ms.
  */
 export class LimitShare {
   readonly limit: GroupLimit;
@@ -93,9 +98,9 @@ export class LimitShare {
   }
 
   /**
-   * Programs that set or adjust their limit must not gain a burst by that. So an unchanged rate keeps its debt, and the
-   * bucket of another rate begins as full as this one is. With the same debt in messages, a much lower rate would stop
-   * the group for many of its periods.
+   * The share after a change of the limit. Programs that set or adjust their limit must not gain a burst by that. So an
+   * unchanged rate keeps its debt, and the bucket of another rate begins as full as this one is. With the same debt in
+   * messages, a much lower rate would stop the group for many of its periods.
    * @param keepsLevel false below feature level 9, where another rate begins without debt
    */
   changedTo(limit: GroupLimit, logTimeMs: number, keepsLevel: boolean): LimitShare {

@@ -1,7 +1,7 @@
 /** The keys of a fair group that have their own limit or pause. They are a part of the group's KeyLimit. */
 import type { KeyLimit, OwnAmounts, OwnLimit } from '../../../../protocol/operations/group-controls.ts';
 
-/** null: as for all keys. */
+/** The limits of one key, as commands and snapshots have them. null: the common limit of all keys applies. */
 export type PackedAmounts = readonly [concurrency: number | null, messages: number | null, perMs: number | null];
 export type PackedOwnLimit = readonly [orderingKey: string, amounts: PackedAmounts, isPaused: boolean];
 

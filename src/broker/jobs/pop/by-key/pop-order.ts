@@ -80,8 +80,8 @@ export function inOrder(asked: PopRequest, order: GroupOrder | undefined): PopRe
   // Unless a consumer handles the messages of a delivery one after the other, order by queue needs a delivery for each.
   if (order === 'queue')
     return asked.ordered && byKey === undefined ? asked : { ...plain, ordered: true, maxMessages: 1 };
-  // A consumer that does so gets one message at a time by key, unless it names a number: a failing message would hold
-  // up the other keys of its delivery.
+  // With order by key, a consumer that handles a delivery in sequence gets one message at a time, unless it names a
+  // number: a failing message would hold up the other keys of its delivery.
   const maxMessages = byKey?.maxMessages ?? (asked.ordered ? 1 : asked.maxMessages);
   return { ...plain, ordered: false, maxMessages, byKey: { maxMessages } };
 }

@@ -23,8 +23,10 @@ export function sendNothing({ session, requestId }: OpenPop): void {
 }
 
 /**
- * @param given the checkpoint of the first part; undefined if it has ended while they were read
+ * Encodes and sends the answer to a pop that has got messages.
+ * @param given the checkpoint of the first part; undefined if it has ended while the messages were read
  * @param order that replaces the consumer's choice. Consumers treat it as a setting of their group
+ * @param isLast no other message waits that was stored when the pop's wait ended (../waiting/overdue-pops.ts)
  */
 export function sendMessages(
   { clock, metrics, state }: BrokerContext,

@@ -43,9 +43,9 @@ export interface Attempt {
   readonly pop: OpenPop;
   readonly consumer: KnownConsumer;
   readonly source: PopSource;
-  /** In the queue of the source. */
+  /** The reservation in the queue of the source. */
   readonly reservation: Reservation;
-  /** Opens one in a further queue. */
+  /** Opens a reservation in a further queue. It is released with the first one. */
   reserve(queue: QueueState): Reservation;
   /** null: the group has no rate on the topic. */
   readonly permit: Permit | null;
@@ -66,10 +66,10 @@ export class PopAttempts {
     this.#parts = parts;
   }
 
-  /** Call it in the step of the search. */
+  /** Call it right after the search, before anything else can change the state. */
   run(attempt: Attempt): void {
     const { source, reservation } = attempt;
-    // A step that does not tell its messages is awaited by all overdue pops.
+    // Until the step names its first offset, it may hide any message, so all overdue pops wait for its end.
     reservation.firstOffset = 0;
 
     if (source.step === 'redeliver') this.#redeliver(attempt, source.checkpoint);
@@ -86,7 +86,7 @@ export class PopAttempts {
 
   /**
    * Delivers messages that the group has never popped.
-   * @param toRead more than the pop may get, to pass expired ones
+   * @param toRead the messages to read. It doubles while expired ones leave the pop with fewer than it may get
    */
   #take(attempt: Attempt, toRead = attempt.pop.request.maxMessages): void {
     const { context, reads, deliveries } = this.#parts;
@@ -166,6 +166,7 @@ export class PopAttempts {
     search.count(source, MAX_POP_MESSAGES - room.offsets);
     const index = deliveries.propose(pop, commandOf(request, plans), plans, permit, done);
 
+    // If the delivery uses all that it has reserved of the group's limit, its end frees nothing for an overdue pop.
     const counted = first.runnable?.offsets.length ?? request.maxMessages - room.messages;
     const usesItsLimit = reservation.spareLimitFrom === 0 && counted >= request.maxMessages;
     if (usesItsLimit && index !== null) reservation.spareLimitFrom = index;
@@ -216,7 +217,10 @@ export class PopAttempts {
     return choice;
   }
 
-  /** The entry must be proposed before that of the jobs' wake, which gives them another checkpoint. */
+  /**
+   * Delivers sleeping jobs whose wait is over. The entry must be proposed before the `popWake` of these jobs, which
+   * gives them another checkpoint. So there is no time to read a file.
+   */
   #wake(attempt: Attempt, [choice, ...others]: readonly Choice[]): void {
     const first = choice as Choice;
     if (this.#isInMemory(attempt.pop, first.queue, first.offsets[0] as number))
@@ -229,7 +233,7 @@ export class PopAttempts {
     return reads.inMemory(pop, queue, { ...rangeOf([offset]), maxBytes: maxBytesOf(context, pop.request) }) !== null;
   }
 
-  /** @param others as in #fill() */
+  /** Reads and delivers chosen messages. @param others what was chosen in further queues */
   #deliverChosen(attempt: Attempt, choice: Choice, others?: readonly Choice[]): void {
     this.#readChosen(attempt, choice, (read, runnable) =>
       this.#fill(attempt, planChoice(choice, read, runnable), others),
@@ -251,7 +255,7 @@ export class PopAttempts {
 
   /**
    * Delivers messages that are visible again, or makes dead letters of them (redelivery.ts).
-   * @param choice in a fair group
+   * @param choice in a fair group, the messages of the checkpoint whose keys are next
    */
   #redeliver(attempt: Attempt, checkpoint: Checkpoint, choice?: Choice): void {
     const { deadLetters, registry, search } = this.#parts;
@@ -392,7 +396,7 @@ export class PopAttempts {
     });
   }
 
-  /** Looks for messages whose keys are free. */
+  /** Reads further keys, to find messages that may start. It delivers nothing: the pop then searches again. */
   #prepare({ pop, source, reservation, done }: Attempt): void {
     const { search } = this.#parts;
     reservation.firstOffset = firstToPrepare(source.queue, this.#popped(source), source.from);
@@ -414,7 +418,10 @@ export class PopAttempts {
     );
   }
 
-  /** Only a rate makes the broker look at single messages. */
+  /**
+   * Tells the messages of a read that will run from the expired ones, which must not use up a rate. Without a rate, the
+   * broker does not look at single messages, and the result is null.
+   */
   #runnable(
     { pop: { request }, source, permit }: Attempt,
     read: ReadResult,

@@ -37,9 +37,9 @@ export interface Chosen {
   readonly read: ReadResult | null;
   /** null: there is no rate, or all wanted messages of the read count towards it. */
   readonly runnable: Runnable | null;
-  /** Messages that the filter rejects, unless an earlier delivery had them. */
+  /** Number of messages that the filter rejects, for the metrics. 0 in a redelivery: the first one has counted them. */
   readonly filtered: number;
-  /** As in Part. */
+  /** The messages were delivered before, and have failed or were returned. */
   readonly isRedelivery?: true;
 }
 
@@ -68,7 +68,7 @@ export class PopDeliveries {
   }
 
   /**
-   * For messages that were read. With a rate, for the group or for keys, they are of one queue.
+   * Proposes the delivery of messages that were read. If the group or its keys have a rate, they are all of one queue.
    * @returns the index of the entry; null if it was refused
    */
   propose(
@@ -97,11 +97,11 @@ export class PopDeliveries {
   }
 
   /**
-   * For messages whose sends are not committed yet. They are read afterwards. Apply fences a take if its sends have
-   * stored fewer.
+   * Proposes takes of messages whose sends are not committed yet, and reads the messages after apply. Apply fences a
+   * take if the sends have stored fewer messages than expected.
    */
   proposeAhead(pop: OpenPop, takes: readonly Take[], done: Done): void {
-    // The usual search meets an error again, if it lasts.
+    // The pop searches again in the usual way. If the error lasts, that attempt reports it.
     const failed = (): void => done(RETRY);
     this.#propose(pop, commandOf(pop.request, takes), takes, failed, (index) =>
       this.#read(pop, this.#given(pop, takes, index), done),
@@ -146,6 +146,7 @@ export class PopDeliveries {
 
     const { segments } = this.#parts.context.state;
     const { group } = pop.request;
+    // The note is remembered with the request key, and tells repeat() in which queues the checkpoints are.
     const note = [(places[0] as Place).queue.topic.id];
     const ids: TakenIds[] = [];
     for (const { queue, read } of places) {
@@ -174,7 +175,7 @@ export class PopDeliveries {
 
   /**
    * Reads the messages of checkpoints, one after the other. Those that cannot be read, or do not fit into the answer,
-   * are returned.
+   * are made visible again without an attempt.
    */
   #read(pop: OpenPop, given: readonly Given[], done: Done): void {
     const { context, reads, receipts } = this.#parts;

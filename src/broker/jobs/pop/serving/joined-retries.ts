@@ -35,6 +35,7 @@ export function dueNear(popped: PopQueue, { baseOffset }: Checkpoint, logTimeMs:
   return due.length < FEW_DUE ? due : popped.around(baseOffset, MAX_SPAN);
 }
 
+/** A job that has waited for its parts, in a checkpoint of its own. */
 export interface Sleeping {
   readonly queue: PopQueueAddress;
   readonly checkpoint: Checkpoint;
@@ -101,7 +102,7 @@ export class RetryChoice implements Choice {
     return this.retries.map(({ baseOffset }) => baseOffset);
   }
 
-  /** Until a read has shown which of them fit into the answer, they hold up lower priorities. */
+  /** Reserves the checkpoints. Until a read has shown which fit into the answer, they hold up lower priorities. */
   reserveIn(reservation: Reservation): void {
     this.#reservation = reservation;
     for (const checkpoint of this.retries) reservation.reserveCheckpoint(checkpoint, true);

@@ -7,8 +7,8 @@ import type { ReadResult } from '../../../streams/pull/pull-result.ts';
 export type Outcome = Deliver | Retry | Park | Refusal;
 
 /**
- * Called exactly once. It is no promise, so that a pop from memory is proposed in the step of its search, and answered
- * in that of apply.
+ * Ends an attempt, and is called exactly once. It is no promise, so that a pop from memory is proposed synchronously
+ * after its search, and answered synchronously when its entry is applied.
  */
 export type Done = (outcome: Outcome) => void;
 
@@ -52,4 +52,5 @@ export interface Refusal {
 
 export const RETRY: Retry = { kind: 'retry' };
 export const refusal = (code: ErrorCode, detail?: string): Refusal => ({ kind: 'refuse', code, detail });
+/** The messages that the search has found are no longer there for this pop. It searches again. */
 export const TAKEN: Refusal = refusal('FENCED');

@@ -8,28 +8,34 @@ import { maxBytesOf } from './pop-reads.ts';
 /** Messages of one queue that a pop is about to get: from the cursor on, those that wait for their key, or retries. */
 export type Plan = Take | KeyedTake | Revival;
 
+/** New messages of one queue: the offsets [from, from + count), where `from` is the group's cursor. */
 export interface Take {
   readonly queue: QueueState;
   readonly from: number;
   readonly count: number;
 }
 
+/** `count` messages that wait before the cursor, of which `from` is the first. Others may lie between them. */
 export interface KeyedTake extends Take {
-  /** As in PopPick. */
+  /** Their distances from `from`, ascending. With `from` 10, [0, 3] are the offsets 10 and 13. */
   readonly distances: readonly number[];
+  /** Earlier messages of their keys, whose acknowledgements are pending. Apply delivers only if these are finished. */
   readonly after: readonly number[];
 }
 
+/** `count` retries that share a delivery (joined-retries.ts). */
 export interface Revival extends Take {
-  /** As in PopRevival. */
+  /** The attempts that each of them has had before this delivery. */
   readonly attempts: number;
+  /** The ids of their checkpoints, one for each job, in the order of the offsets. */
   readonly checkpoints: readonly number[];
 }
 
 /** What one answer still has room for. */
 export class Room {
-  /** Messages that the filter accepts, and those together with the ones that it rejects. */
+  /** Messages that the pop's filter accepts. */
   messages: number;
+  /** All messages, including those that the filter rejects. */
   offsets = MAX_POP_MESSAGES;
   bytes: number;
   queues: number;

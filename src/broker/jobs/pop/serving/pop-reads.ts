@@ -15,7 +15,7 @@ const NOT_READING = refusal(
   'BUSY',
   'the client is not reading its answers fast enough (setting maxConnectionBufferBytes); try again',
 );
-/** The reader opens no segment for such a session. */
+/** The reader opens no segment for a closed session, so this one confines a read to memory. */
 const WITHOUT_FILES = { closed: true, congested: false } as const;
 
 export interface Range extends Pick<ReadRange, 'offset' | 'maxMessages' | 'only'> {
@@ -26,7 +26,7 @@ export interface Range extends Pick<ReadRange, 'offset' | 'maxMessages' | 'only'
 
 /**
  * Reads messages with the filter and the limits of a pop. A read may end before its range does: at its limits, or where
- * files begin.
+ * the messages in memory end and a file would have to be read.
  */
 export class PopReads {
   readonly #context: BrokerContext;

@@ -21,6 +21,7 @@ type Done = (error: ErrorCode | null) => void;
 interface Start {
   readonly topic: TopicState;
   readonly group: string;
+  /** `young`: the program has not chosen `from`, and beginOffset() decides for each queue. */
   readonly from: 'first' | 'last' | 'young';
   /**
    * The end of each queue. They are read in one step, so the group begins at the same point of the log in all queues.
@@ -50,8 +51,8 @@ export class PopStarts {
   /** Pending commits, by group and topic. A second commit would begin after the messages that came since the first. */
   readonly #waiting = new Map<string, Done[]>();
   /**
-   * Number of queues that a topic had when a group had begun in all of them. A group loses its offsets in a topic only
-   * all at once.
+   * A cache for areKnown(): the number of queues that a topic had when a group had begun in all of them. A group loses
+   * its offsets in a topic only all at once, so it is enough to check that of queue 0.
    */
   readonly #begun = new WeakMap<TopicState, WeakMap<GroupState, number>>();
 
@@ -143,7 +144,7 @@ export class PopStarts {
       );
   }
 
-  /** Offsets alone do not show that a group pops, and its workers may stay idle. */
+  /** Records that the group has workers. Offsets alone do not show that, and its workers may never get a job. */
   #proposeWorkers(group: string): void {
     if (!this.#context.state.workerGroups.has(group))
       this.#commands.propose({ type: 'workersSeen', group }, () => undefined);

@@ -16,6 +16,8 @@ export interface ReadMessage {
 }
 
 /**
+ * Finds single messages in the batches of a read, without decoding them, so that the broker can look at their
+ * properties.
  * @returns a function that must be called with ascending offsets. It gives null for a message that the read has left
  * out
  */

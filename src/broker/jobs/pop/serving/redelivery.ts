@@ -64,7 +64,10 @@ export interface Spent {
   readonly reason: string | undefined;
 }
 
-/** @param hasDied whether the consumer has died, if one held the checkpoint */
+/**
+ * Decides whether the messages of a checkpoint that is visible again get another delivery, or become dead letters.
+ * @param hasDied whether the consumer has died, if one held the checkpoint
+ */
 export function nextStep(
   { attempts, delivery, isHeld }: Checkpoint,
   limit: Limit,

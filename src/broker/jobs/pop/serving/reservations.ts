@@ -25,11 +25,16 @@ interface Reserved {
 export class Reservation {
   readonly group: string;
   readonly queue: QueueState;
-  /** Its end cannot free a message before this offset. Infinity: it holds only messages that it is going to deliver. */
+  /**
+   * For overdue pops (../waiting/overdue-pops.ts): the release cannot free a message before this offset. Infinity: the
+   * reservation holds only messages that it is going to deliver.
+   */
   firstOffset = Number.POSITIVE_INFINITY;
   /**
-   * The applied index from which it may hold more of the group's limit than it uses. That is the index of its entry if
-   * that uses all of it, because an applied delivery counts twice until the release. Infinity: the group has no limit.
+   * For overdue pops: the applied index from which the reservation may hold more of the group's limit than it uses.
+   *  - 0: it has reserved the pop's `maxMessages`, and may deliver fewer.
+   *  - The index of its entry: that delivers them all, but once it is applied, they count twice until the release.
+   *  - Infinity: the group has no limit.
    */
   spareLimitFrom = Number.POSITIVE_INFINITY;
   readonly #reserved: Reserved;
@@ -104,6 +109,7 @@ export class Reservation {
  * memory, and it only saves work: apply fences a second entry for the same messages.
  */
 export class Reservations {
+  /** A group's entry is removed with its last open reservation. */
   readonly #byGroup = new Map<string, Reserved>();
 
   /** @returns a reservation that holds nothing yet. The caller must release it */

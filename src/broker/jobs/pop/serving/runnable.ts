@@ -25,7 +25,12 @@ interface GroupFilter extends BatchFilter {
   readonly removed: ReadonlyOffsets | undefined;
 }
 
-/** Counts the messages that pass the filter and have not expired. @param offsets ascending */
+/**
+ * For a delivery under a rate limit: finds the messages of a read that pass the filter and have not expired. Only these
+ * are charged, or a backlog of expired messages would use up the rate without any handler running.
+ * @param offsets ascending
+ * @param max the messages that the rate allows
+ */
 export function runnableIn(
   read: ReadResult,
   offsets: Iterable<number>,

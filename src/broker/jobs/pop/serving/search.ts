@@ -82,6 +82,14 @@ const CROWDED = 0.75;
  * Chooses the queues that serve a pop, at the leader: find() the first, and further() those that fill its answer. It
  * reads no message and proposes nothing. Queues are served in rotation. Messages are left out while they are
  * *reserved*: another pop is about to deliver them, and its entry is not applied yet (reservations.ts).
+ *
+ * There are three kinds of pops (../by-key/keyed-pops.ts explains the last two):
+ *
+ *  - A plain pop gets retries from #findDue(), and takes new messages at the cursor (#unpopped()).
+ *  - With order by key, retries also come from #findDue(), but only those that are the oldest of their key. New
+ *    messages first wait before the cursor while their keys are read, and are then picked (#waiting()).
+ *  - In a fair group, the key index of each queue offers both kinds (#findBids()). If no index has an offer, the
+ *    search goes on to #waiting(), but only to find a queue with further keys to read.
  */
 export class PopSearch {
   readonly #state: BrokerStateMachine;
@@ -141,8 +149,8 @@ export class PopSearch {
   }
 
   /**
-   * The log time from which the group has a due job in any queue; 0: now. A job also counts if it only waits for the
-   * limit that all keys have by default.
+   * The log time from which the group has a due job in any queue; 0: now. A closed broker group asks for a loan only
+   * then. A job also counts if it only waits for the limit that all keys have by default.
    */
   dueAtMs(topic: TopicState, request: ServedRequest, logTimeMs: number): number {
     const search = this.#begin(topic, { ...request, queueId: -1 }, logTimeMs, false);
@@ -247,7 +255,7 @@ export class PopSearch {
     return !index.hasUnread && !index.hasReady && (taken === 0 || !index.hasThrottledKey);
   }
 
-  /** Up to `count` queues in which a fair group has keys to read, from the queue `first` on. */
+  /** For LookAhead: up to `count` queues in which a fair group has keys to read, from the queue `first` on. */
   toPrepare(topic: TopicState, request: ServedRequest, logTimeMs: number, first: number, count: number): PopSource[] {
     const search = this.#begin(topic, request, logTimeMs, false);
     const { queues } = search;
@@ -301,9 +309,14 @@ export class PopSearch {
     );
   }
 
-  /** An urgent job; in order by key, else the next step towards one. A fair group gets both from its indexes. */
+  /**
+   * Finds an urgent job that may start. With order by key, an urgent job waits for the earlier messages of its key, so
+   * this may instead find the pick or the read of keys that brings its start nearer. A fair group does not need this,
+   * because its indexes offer urgent jobs first.
+   */
   #findUrgent(search: Search, rotation: Rotation): PopSource | null {
     const { request } = search;
+    // At the log time URGENT_MS, only urgent jobs are visible.
     const urgent = this.#findDue({ ...search, logTimeMs: URGENT_MS }, rotation.nextDue);
     if (urgent !== null || request.byKey === undefined) return urgent;
 
@@ -314,6 +327,7 @@ export class PopSearch {
     return this.#findNew({ ...search, queues }, 0);
   }
 
+  /** Alternates between retries and new messages, by the credit of the rotation. */
   #findInRotation(search: Search, rotation: Rotation): PopSource | null {
     const due = this.#findDue(search, rotation.nextDue);
     const hasCredit = due !== null && rotation.credit > 0 && due.checkpoint.invisibleUntilMs <= rotation.dueByMs;
@@ -321,6 +335,7 @@ export class PopSearch {
     return this.#findNew(search, rotation.nextNew) ?? due;
   }
 
+  /** For a topic with priorities, where each priority has one queue and the last queue has the highest. */
   #findHighest(search: Search, rotation: Rotation): PopSource | null {
     for (const queue of search.queues.toReversed()) {
       search.queues = [queue];
@@ -345,7 +360,10 @@ export class PopSearch {
     return this.#reservations.splitting(group, queue).some((id) => checkpoints?.has(id));
   }
 
-  /** For a fair group: the best job of each queue, best first. The source has the queue of the first. */
+  /**
+   * For a fair group: asks the key index of each queue for its best job, and sorts these bids. The source names the
+   * queue of the best bid, but ../by-key/fair-choice.ts chooses among all of them.
+   */
   #findBids(search: Search): PopSource | null {
     const { request, queues, logTimeMs } = search;
     const { group } = request;
@@ -359,12 +377,14 @@ export class PopSearch {
       const index = this.#indexOf(popped, search);
       const skipped = this.#skipped(queue, popped, search);
 
-      // No key would ever offer a checkpoint without unacknowledged messages.
+      // A checkpoint can be left without messages, by acknowledgements during its redelivery. No key would offer it,
+      // and it would hold the group's offset back for ever. The step `redeliver` ends it.
       const empty = popped.firstIfEmpty(logTimeMs);
       if (empty !== null && !skipped.has(empty.id)) {
         return { group, queue, from: 0, step: 'redeliver', checkpoint: empty };
       }
 
+      // Near the limit on checkpoints, due retries go first, because each new job may fail and need another checkpoint.
       const prefersRetries = popped.hasExpired(logTimeMs) && this.#isCrowded({ group, queue });
       const onlyRetries = prefersRetries && index.offer({ skipped, onlyRetries: true }) !== null;
       const filter = { skipped, onlyRetries };
@@ -377,6 +397,9 @@ export class PopSearch {
     return { group, queue: best.queue, from: 0, step: 'chooseFairly', checkpoint: null, bids };
   }
 
+  /**
+   * The key index of a queue, brought up to date with the time, the pop's limits and the seals. It is made if missing.
+   */
   #indexOf(popped: PopQueue, { request, logTimeMs }: Pick<Search, 'request' | 'logTimeMs'>): KeyIndex {
     const index = KeyIndex.for(popped, request, logTimeMs);
     index.stopAt(barriersFor(this.#state.seals, popped.topicId, popped.queueId, request));
@@ -384,6 +407,7 @@ export class PopSearch {
     return index;
   }
 
+  /** Finds a checkpoint whose messages are visible again. It tries the queues in rotation, from number `first` on. */
   #findDue(search: Search, first: number): RetrySource | null {
     const { request, queues, logTimeMs } = search;
     const { group, ordered } = request;
@@ -404,7 +428,10 @@ export class PopSearch {
     return null;
   }
 
-  /** If it finds nothing, it records in `search` when to look again. */
+  /**
+   * Finds messages that were never delivered, or the step that leads to them. It tries the queues in rotation, from
+   * number `first` on. If it finds nothing, it records in `search` when to search again.
+   */
   #findNew(search: Search, first: number): PopSource | null {
     const { request, queues, resting, nowMs } = search;
     const ofGroup = this.#state.pop.queuesOf(request.group);
@@ -447,6 +474,10 @@ export class PopSearch {
     return committed > from && (popped?.checkpoints.size ?? 0) === 0;
   }
 
+  /**
+   * The checkpoints that this pop may not deliver again: reserved ones, suspects if its consumer has one, and with
+   * order by key those that wait for an earlier message of their key.
+   */
   #skipped(queue: QueueState, popped: PopQueue, { request, withoutSuspects, logTimeMs }: Search): Skipped {
     const { group, checkpoints } = popped;
     const reserved = this.#reservations.checkpoints(group, queue);
@@ -475,7 +506,7 @@ export class PopSearch {
     return this.#state.pop.fullness(group, queue.topic.id, queue.queueId) >= CROWDED;
   }
 
-  /** Counts the messages of a delivery towards the share of their kind. */
+  /** Call it for each delivery. New messages set the credit of the rotation, and retries use it up. */
   count({ group, queue, checkpoint }: PopSource, messages: number): void {
     const rotation = this.#rotations.get(group)?.get(queue.topic);
     if (rotation === undefined) return;
@@ -544,7 +575,7 @@ export class PopSearch {
 
   /**
    * Takes the place of #unpopped() for a pop that looks at keys, and for a queue in which messages wait before the
-   * cursor.
+   * cursor. The step is `pick` if some of these can be delivered, and `prepare` if that needs a look or a read of keys.
    * @param isBusy another pop has reserved new messages of the queue, or all of it
    */
   #waiting(queue: QueueState, popped: PopQueue | undefined, search: Search, isBusy: boolean): PopSource | null {
@@ -559,15 +590,20 @@ export class PopSearch {
     if (isKeyed(request)) {
       const needsIndex = popped !== undefined && (popped.isPopping() || popped.watcher !== null);
       const index = needsIndex ? this.#indexOf(popped, search) : null;
+      // An urgent job cannot start until the keys before it are read, so that read goes before the ready keys.
       const readsFirst = index?.hasUnreadBeforeUrgent === true && !isBusy && pop.room.keysFor(popped) > 0;
+      // A fair group never picks here: its ready keys are served through #findBids().
       if (perKey === undefined && index?.hasReady === true && !isTrimmed && !readsFirst) {
         step = 'pick';
       } else if (!isBusy) {
         const end = endForPop(this.#state.seals, queue, request);
+        // An overdue pop reads only the keys of messages that were stored when its wait ended.
         const isOwed = queueEnds === null || firstToPrepare(queue, popped, from) < (queueEnds[queue.queueId] ?? 0);
         if (isOwed && needsPreparing(queue, popped, from, pop.room, end)) step = 'prepare';
       }
     } else if (popped !== undefined && !isBusy) {
+      // This pop ignores keys, but an earlier pop by key or an urgent job has left messages waiting. With order by
+      // queue, they must wait until the checkpoint before them is finished.
       const isBlocked = ordered && popped.first() !== null && popped.waitingBeforeUrgent === 0;
       if (!isBlocked) step = isTrimmed ? 'prepare' : 'pick';
     }

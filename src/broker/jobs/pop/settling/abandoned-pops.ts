@@ -12,21 +12,23 @@ const QUEUES_PER_ROUND = 512;
 /** The forgetting of one group's pops. */
 interface Cleanup {
   readonly group: string;
-  /** Members often join together. */
+  /** The callbacks of all callers. Members often join together, and share one cleanup. */
   readonly waiting: (() => void)[];
   /** Latest end of an invisible time that began during the run. It spares a check of all queues before each round. */
   invisibleUntilMs: number;
 }
 
 /**
- * Popped messages that were never acknowledged because their consumer crashed. A group accepts no members while it has
- * such messages, and otherwise only another pop would finish them.
+ * Lets stream consumers take over a group whose pop consumers have crashed. A group accepts no members while it has
+ * popped messages that are not acknowledged, and otherwise only another pop would finish them. So a join first asks
+ * this class to forget those pops. No message is lost: the group's committed offsets lie before them.
  */
 export class AbandonedPops {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
   readonly #reservations: Reservations;
   readonly #workers: PresentWorkers;
+  /** The running cleanups, by group. */
   readonly #cleanups = new Map<string, Cleanup>();
 
   constructor(context: BrokerContext, commands: PendingCommands, reservations: Reservations, workers: PresentWorkers) {

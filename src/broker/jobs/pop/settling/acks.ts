@@ -27,11 +27,12 @@ interface Parts {
   readonly parked: ParkedPops;
 }
 
-/** Any request that acknowledges. */
+/** Any request that acknowledges: `popAck`, `popAckRanges`, or one that stores results (../../notes/service.ts). */
 export interface Acks {
   readonly group: string;
   readonly topic: string;
   readonly ranges: readonly PopRange[];
+  /** No program awaits the answer, so the entry may wait for a write group that another entry causes. */
   readonly mayWait: boolean;
   /** The command needs an entry of its own. */
   readonly isAlone?: boolean;
@@ -51,11 +52,11 @@ interface AckedRange {
 }
 
 /**
- * Acknowledgements. Most cost no write group of their own: if no program awaits them, their entry waits in the open
- * group for another one.
+ * Serves the acknowledgements of popped messages. Most cost no write group of their own: if no program awaits them,
+ * their entry waits in the open write group for another entry.
  *
- * Those that free an ordering key, or a place under a limit, are proposed at once, and pops may use what they free from
- * then on. The next take then shares their write group.
+ * Those that free an ordering key, or room under a limit on concurrency, are proposed at once, and pops may use what
+ * they free from then on. The next take then shares their write group.
  */
 export class PopAcks {
   readonly #parts: Parts;
@@ -173,8 +174,8 @@ export class PopAcks {
   }
 
   /**
-   * Lets pops use the keys and places of messages whose acknowledgement is in the log.
-   * @returns the function to call when it has ended
+   * Lets pops use the keys, and the share of the concurrency, of messages whose acknowledgement is proposed.
+   * @returns the function to call when that entry is applied or has failed
    */
   #free(held: readonly AckedRange[]): () => void {
     const { gate } = this.#parts;

@@ -13,7 +13,7 @@ import { noteDead } from '../../health/events.ts';
 import type { Checkpoint } from '../state/checkpoints.ts';
 import type { PopReceipt } from '../state/commands.ts';
 
-/** A checkpoint with more messages waits for a turn of its own. Thousands can be spent at the same time. */
+/** A checkpoint with more messages waits for a turn of its own. Thousands can run out of attempts at the same time. */
 const MESSAGES_WITHOUT_TURN = 5;
 const MAX_ATTEMPTS = 0xffff;
 

@@ -43,6 +43,9 @@ interface Parts {
   readonly longAttempts: LongAttempts;
 }
 
+/**
+ * For each way in which `popRelease` ends an attempt: the phase of the job's checkpoint, and its state in a key index.
+ */
 const RELEASED = {
   failed: { phase: Phase.failed, state: 'retrying' },
   returned: { phase: Phase.returned, state: 'postponed' },
@@ -61,13 +64,13 @@ export class PopReceipts {
     this.stepWait = new StepWait(parts.context);
   }
 
-  /** A removal frees what an acknowledgement does. */
+  /** A job was removed. Like an acknowledgement, that may free its key or its share of a limit, so pops are woken. */
   removed(topic: string, group: string): void {
     this.#parts.parked.wakeOrdered(topic, group);
     this.#parts.gate.settled(group, topic);
   }
 
-  /** Jobs are due before their time. */
+  /** Wakes the group's pops, now or in `inMs`, because jobs have become due before their time. */
   hastened(topic: string, group: string, inMs = 0): void {
     if (inMs > 0) this.#parts.parked.visibleIn(topic, group, inMs);
     else this.#parts.parked.wakeGroup(this.#parts.context.state.topics.named(topic)?.id ?? 0, group);
@@ -80,7 +83,7 @@ export class PopReceipts {
   }
 
   /**
-   * Call it before a change of the invisible time.
+   * Lets the registry know who has a message after a change of its invisible time. Call it before that change.
    * @returns the function to call with the checkpoint that the message has afterwards
    */
   #keeping(
@@ -99,6 +102,9 @@ export class PopReceipts {
     };
   }
 
+  /**
+   * Serves `popChange`: a consumer extends the invisible time of a message, reports its failure, or returns messages.
+   */
   change(session: Session, requestId: number, request: PopChangeRequest, key: RequestKey | null): void {
     const { context, commands, parked } = this.#parts;
     const { group, topic, count } = request;
@@ -131,7 +137,8 @@ export class PopReceipts {
       : this.#changeOf(receipt, request);
     const isFailure = !isReturn && command.type !== 'popChange' && request.state !== 'isolated';
 
-    // After the step, the time of the request would no longer show that it reports a failure.
+    // A request without `state` is a failure if it shortens the invisible time. After a step of log time
+    // (step-wait.ts), that could no longer be seen, so the state is filled in now.
     const serveLater = (): void =>
       this.change(session, requestId, isFailure ? { ...request, state: 'failed' } : request, key);
     const postpones = (isFailure || isReturn) && request.invisibleMs > 0;
@@ -150,6 +157,7 @@ export class PopReceipts {
       );
   }
 
+  /** Serves `popRelease`: a worker reports the failures and returns of several jobs, for one entry. */
   release(session: Session, requestId: number, request: RequestBody<'popRelease'>, key: RequestKey | null): void {
     const { context, commands, gate, parked } = this.#parts;
     const { group, topic, member } = request;
@@ -222,8 +230,8 @@ export class PopReceipts {
   }
 
   /**
-   * A worker reports a failure and pops at once. If the job still counted as in progress, a slower key would get the
-   * free handler.
+   * Tells the key index that a delivery ends, without waiting for apply. A worker reports a failure and pops at once.
+   * If the job still counted as in progress, a slower key would get the free handler.
    * @returns the callback for the entry that ends the delivery, which must be proposed now
    */
   #ending(
@@ -260,6 +268,7 @@ export class PopReceipts {
     return { type: 'popChangePhase', receipt, invisibleMs, phase: Phase[meant] };
   }
 
+  /** Serves `popBackOff`: returns one job for a time. In a fair group, its key starts no other job meanwhile. */
   backOff(session: Session, requestId: number, request: RequestBody<'popBackOff'>, key: RequestKey | null): void {
     const { context, commands, gate, parked } = this.#parts;
     const { group, topic, queueId, checkpoint, offset, forMs: invisibleMs } = request;
@@ -284,6 +293,7 @@ export class PopReceipts {
       );
   }
 
+  /** Serves `popRenew`: keeps a delivery invisible while its consumer is alive. Its receipts stay valid. */
   renew(session: Session, requestId: number, request: PopRenewRequest): void {
     const { context, commands, consumers, registry } = this.#parts;
     const { group, topic, consumer, invisibleMs, isHeard, worker } = request;
@@ -315,7 +325,10 @@ export class PopReceipts {
     return offsets.filter((offset) => given?.contains(offset) !== true || given.isAcked(offset));
   }
 
-  /** Most deliveries that are done were acknowledged through another gateway. Their renewal costs no entry. */
+  /**
+   * The command for a renewal, or why it is refused. A gateway also renews deliveries that were acknowledged through
+   * another gateway. Refusing these here saves their entries.
+   */
   #renewal(request: PopRenewRequest): CommandOf<'popRenew'> | ErrorCode {
     const { group, topic, queueId, checkpoint, offsets, invisibleMs, consumer, ageMs } = request;
     const { context, consumers } = this.#parts;
@@ -330,6 +343,7 @@ export class PopReceipts {
     return { type: 'popRenew', group, topicId, queueId, checkpoint, invisibleMs };
   }
 
+  /** Serves `popHeartbeat`: a gateway reports on the connection of one of RocketMQ's push consumers. */
   heartbeat(session: Session, requestId: number, { group, consumer, isBroken }: RequestBody<'popHeartbeat'>): void {
     const refusal = popRefusal(this.#parts.context, group);
     if (refusal !== null) {
@@ -356,7 +370,10 @@ export class PopReceipts {
     return moved;
   }
 
-  /** As deadLetter(), also for the leader itself. @throws LedgerError RECEIPT_EXPIRED, and as PopDeadLetters.giveUp() */
+  /**
+   * Makes one popped message a dead letter, for deadLetter() or for the leader itself.
+   * @throws LedgerError RECEIPT_EXPIRED, and as PopDeadLetters.giveUp()
+   */
   async giveUp(request: RequestBody<'popDeadLetter'>, key: RequestKey | null = null): Promise<void> {
     const { context, deadLetters, gate, parked } = this.#parts;
     const { group, topic, queueId, offset } = request;
@@ -420,7 +437,11 @@ function withStack(key: RequestKey | null, { reason, stack }: PopChangeRequest):
   return reason === undefined || stack === undefined ? { key } : { key, envelope: { actor: '', ids: [], stack } };
 }
 
-/** The error of a job is looked up by its place, so a place must have one. @returns null if the request is valid */
+/**
+ * Checks a `popRelease`. The error of a job is later looked up by its queue and offset, so a job may be named only
+ * once.
+ * @returns null if the request is valid
+ */
 function releaseFault({ jobs, reasons }: RequestBody<'popRelease'>): string | null {
   if (jobs.length === 0) return 'jobs must not be empty';
   if (jobs.some(({ as, reason }) => as === 'failed' && reason >= reasons.length))

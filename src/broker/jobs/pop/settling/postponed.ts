@@ -15,7 +15,7 @@ export interface Postponed {
 export const isPostponed = ({ delivery, invisibleUntilMs }: Checkpoint, logTimeMs: number): boolean =>
   delivery.phase >= Phase.returned && invisibleUntilMs > logTimeMs;
 
-/** @returns null if no message is postponed */
+/** For the age of a group's backlog, which leaves postponed messages out. @returns null if there are none */
 export function postponedIn(
   popped: PopQueue | undefined,
   { minOffset }: QueueState,

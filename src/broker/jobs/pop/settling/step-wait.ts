@@ -4,9 +4,12 @@ import type { Deadline } from '../../../requests/deadlines.ts';
 const CHECK_MS = 100;
 
 /**
- * Holds requests that postpone a job while a step of log time is pending, which would cut their delays short
- * (../../../sending/delay/clock-wait.ts). A refusal would not do: the step also ends the job's delivery, so a pop could take the
- * job before the request is repeated.
+ * Holds the requests that postpone a job while log time is about to jump ahead. Such a *step* comes some seconds after
+ * the clocks were set forward, or the machines have slept (../../../sending/delay/clock-wait.ts). A retry in 10 minutes
+ * that is logged just before a step of one hour would be due at once.
+ *
+ * A refusal would not do: the step also ends the job's delivery, so a pop could take the job before the request is
+ * repeated.
  */
 export class StepWait implements Deadline {
   readonly #context: BrokerContext;
@@ -28,7 +31,10 @@ export class StepWait implements Deadline {
     return true;
   }
 
-  /** Call it between a look at log time and a search for jobs, so that the requests are proposed first. */
+  /**
+   * Serves the held requests if the step is over. A pop calls it after it has read log time and before it searches, so
+   * that the requests are proposed before it can take their jobs.
+   */
   releaseIfStepped(): void {
     if (this.#requests.length === 0 || this.#isPending) return;
     for (const serve of this.#requests.splice(0)) serve();

@@ -10,8 +10,9 @@ export interface InProgress {
 }
 
 interface OfGroup {
-  /** In no order. Each knows its place, which is cheaper than the hash table of a set. */
+  /** The checkpoints that consumers have, in no order. Each knows its index here, which is cheaper than a set. */
   readonly held: Checkpoint[];
+  /** Number of the other checkpoints: those of failed, returned and sleeping messages. */
   retries: number;
   /** Those of `retries` that are urgent jobs. */
   urgent: number;

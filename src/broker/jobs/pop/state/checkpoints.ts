@@ -13,8 +13,8 @@ export const Phase = {
   /** A consumer has returned them unprocessed. */
   returned: 3,
   /**
-   * The same for one message. In a fair group, its ordering key starts nothing while it is invisible. From feature
-   * level 10 on.
+   * A consumer has returned one message with a back-off. In a fair group, its ordering key starts nothing while the
+   * message is invisible. From feature level 10 on.
    */
   resting: 4,
   /** One job, returned until the jobs in its `after` have ended. From feature level 12 on. */

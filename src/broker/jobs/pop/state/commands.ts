@@ -3,18 +3,25 @@ import { LevelOf } from '../../../admin/settings/state/feature-level.ts';
 import { type CommandTraits, command, field, number, text } from '../../../state/command.ts';
 import type { PhaseNumber } from './checkpoints.ts';
 
-/** [group, topicId, queueId, checkpoint, offset] */
+/**
+ * Names one message of one delivery, for the commands that acknowledge or change it. It expires when the message leaves
+ * the checkpoint.
+ */
 export type PopReceipt = readonly [group: string, topicId: number, queueId: number, checkpoint: number, offset: number];
 /** The receipts of the messages [offset, offset + count). `isSkipped` is written from feature level 14 on. */
 export type PopRange = readonly [queueId: number, checkpoint: number, offset: number, count: number, isSkipped?: true];
-/** The fields of a popTake. */
+/** New messages of one queue: [from, from + count), where `from` must be the group's cursor. */
 export type PopTake = readonly [queueId: number, from: number, count: number];
-/** The fields of a popPick, and the offsets of messages that must be finished before it. */
+/**
+ * Waiting messages of one queue, by their distances from `from`. `after`: offsets that must be finished before them.
+ */
 export type PopPick = readonly [queueId: number, from: number, distances: readonly number[], after: readonly number[]];
 /** Checkpoints of single jobs, by offset, and the attempts before their next delivery. */
 export type PopRevival = readonly [queueId: number, attempts: number, checkpoints: readonly number[]];
 
-/** The receipt of a job, its wait, its next phase, and for a failure the position of its error. */
+/**
+ * The receipt of a job, its wait, its next phase, and for a failure the index of its error in the command's `reasons`.
+ */
 export type PopReleased = readonly [
   queueId: number,
   checkpoint: number,
@@ -22,7 +29,7 @@ export type PopReleased = readonly [
   invisibleMs: number,
   phase: PhaseNumber,
   reason: number,
-  // From feature level 15 on: the position of its stack, in the same list.
+  // From feature level 15 on: the index of its stack, in the same list.
   stack?: number,
 ];
 
@@ -89,7 +96,8 @@ export const POP_COMMANDS = {
     { work: 'new' },
   ),
   /**
-   * Like popRevive, for messages with which a consumer has died. The leader decides on the state of the next delivery.
+   * Like popRevive, for messages with which a consumer has died. The leader decides on the attempts, deaths and phase
+   * of the next delivery (../serving/redelivery.ts).
    */
   popRescue: command(
     59,
@@ -167,8 +175,8 @@ export const POP_COMMANDS = {
    */
   popTakeMany: command(101, LevelOf.multiQueuePops, TAKE_FIELDS, TAKE_TRAITS),
   /**
-   * The same with retries in further queues, where they get one checkpoint. A job is left out unless it is due or
-   * sleeps.
+   * A popTakeMany that also delivers retries, in queues without a take or pick. The retries of each queue get one
+   * checkpoint. A job is left out unless it is due or sleeps.
    */
   popReviveMany: command(
     62,
@@ -176,12 +184,16 @@ export const POP_COMMANDS = {
     { ...TAKE_FIELDS, revivals: field<readonly PopRevival[]>() },
     TAKE_TRAITS,
   ),
-  /** The results are the positions of the messages whose receipts have expired, counted through all ranges. */
+  /**
+   * Finishes ranges of messages. The results are the indexes of the messages whose receipts have expired, counted
+   * through all ranges.
+   */
   popAckRanges: command(102, LevelOf.ackRanges, {
     group: text,
     topicId: number,
     ranges: field<readonly PopRange[]>(),
   }),
+  /** Finishes single messages. The results have an error number for each receipt. */
   popAck: command(52, LevelOf.pops, {
     receipts: field<readonly PopReceipt[]>(),
   }),
@@ -198,15 +210,15 @@ export const POP_COMMANDS = {
     },
     { work: 'running' },
   ),
-  /** The same, for a message that has failed or that its consumer begins to run in isolation. */
+  /** A popChange for a message that has failed, or that its consumer begins to run in isolation. */
   popChangePhase: command(58, LevelOf.popPhases, {
     receipt: field<PopReceipt>(),
     invisibleMs: number,
     phase: field<PhaseNumber>(),
   }),
   /**
-   * The same for a failure, with its error and the client that reported it. Only the log keeps these
-   * (jobs/failures.ts).
+   * A popChange for a failure, with its error and the client that reported it. The state keeps only the position of
+   * this entry (../../failures.ts).
    */
   popFail: command(106, LevelOf.failureReasons, {
     receipt: field<PopReceipt>(),
@@ -252,9 +264,9 @@ export const POP_COMMANDS = {
    * there are no receipts.
    */
   popReturn: command(55, LevelOf.popReturns, RETURN_FIELDS),
-  /** The same, with the phase `resting`. */
+  /** A popReturn with the phase `resting`, which also stops the message's key in a fair group. */
   popBackOff: command(103, LevelOf.popBackOff, RETURN_FIELDS),
-  /** The same, with the phase `sleeping`. */
+  /** A popReturn with the phase `sleeping`, for a job that waits for its parts. */
   popSleep: command(253, LevelOf.sleepingJobs, RETURN_FIELDS),
   /**
    * Joins the jobs that still sleep into one returned checkpoint, which is visible `invisibleMs` after this entry. They
@@ -287,7 +299,7 @@ export const POP_COMMANDS = {
     queueId: number,
     offset: number,
   }),
-  /** The same, even if a consumer has it. */
+  /** A popRemove that also removes a message that a consumer has. */
   popRevoke: command(252, LevelOf.forcedRemoval, { group: text, topicId: number, queueId: number, offset: number }),
   /**
    * Makes a waiting job urgent (../../urgent-jobs.ts). NOT_READY: the cursor has moved only a part of the way to
@@ -306,7 +318,7 @@ export const POP_COMMANDS = {
     queueId: number,
     checkpoint: number,
   }),
-  /** The same below feature level 11, with the reason of the last attempt and the client that reported it. */
+  /** A popBury below feature level 11, with the reason of the last attempt and the client that reported it. */
   popBuryFor: command(161, LevelOf.deadLetterReasons, {
     group: text,
     topicId: number,

@@ -5,7 +5,10 @@ const NONE = Number.POSITIVE_INFINITY;
 /** A row is [end, start]. The end is its key, because runs are mostly consumed from their start. */
 const START = 1;
 
-/** A set of offsets, as runs of consecutive ones. A million messages in a row cost as much as one. */
+/**
+ * A set of offsets, such as the waiting messages of a queue. It stores runs of consecutive ones, so a million messages
+ * in a row cost as much as one.
+ */
 export class OffsetRuns {
   readonly #rows = new SortedRows(2);
   #size = 0;

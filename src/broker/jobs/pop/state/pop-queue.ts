@@ -10,14 +10,19 @@ export type Skipped = Pick<ReadonlySet<number>, 'has'>;
 export const NO_IDS: ReadonlySet<number> = new Set();
 const NO_OFFSETS: ReadonlyRuns = new OffsetRuns();
 
-/** Follows the unfinished messages of a queue during apply. It must not change the state. */
+/**
+ * Follows the unfinished messages of a queue during apply, as the leader's key index does (../by-key/key-index.ts). It
+ * must not change the state.
+ */
 export interface QueueWatcher {
   /**
    * A take of messages below this offset keeps the watcher. Any other take shows that the group ignores keys now, and
    * removes it.
    */
   readonly expectsTakesTo: number;
-  /** The checkpoint has its unacknowledged messages from now on. */
+  /**
+   * A checkpoint was added. Its unacknowledged messages have left their earlier checkpoint, or have stopped waiting.
+   */
   placed(checkpoint: Checkpoint): void;
   /** The messages that waited below an offset have ended. */
   dropped(below: number): void;
@@ -52,7 +57,10 @@ export class PopQueue {
   cursor: number;
   /** Log time of the last delivery; Infinity: unknown, since it was before a snapshot. Not part of the state. */
   lastDeliveryMs = 0;
-  /** The offsets of running jobs that were replaced, each with the `sinceMs` of its last delivery; null: none so far. */
+  /**
+   * The offsets of running jobs that a newer job has replaced, each with the `sinceMs` of its last delivery. They are
+   * removed when that attempt ends (PopTable.endAfterAttempt()). null: none so far.
+   */
   replaced: Map<number, number> | null = null;
   #waiting: OffsetRuns | null = null;
   readonly #checkpoints = new Map<number, Checkpoint>();
@@ -301,7 +309,10 @@ export class PopQueue {
     return first.invisibleUntilMs <= logTimeMs && !skip.has(first.id) ? first : null;
   }
 
-  /** Log time at which messages become visible again; Infinity: none are invisible. @param skip as in expired() */
+  /**
+   * Log time at which messages become visible again; Infinity: none are invisible.
+   * @param skip ids of checkpoints that do not count
+   */
   nextVisibleMs(ordered: boolean, skip: Skipped): number {
     const first = ordered ? this.first() : null;
     if (first === null) return this.#earliestExcept(skip)?.invisibleUntilMs ?? Number.POSITIVE_INFINITY;

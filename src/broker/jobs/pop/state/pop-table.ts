@@ -56,8 +56,8 @@ interface Tables extends StateContext {
 }
 
 /**
- * When deliveries have stopped at a limit, those in progress can still fail. If that were refused, their retries would
- * come early.
+ * How far failures and returns may exceed the limit on all checkpoints. When deliveries have stopped at that limit,
+ * those in progress can still fail. If that were refused, their retries would come early.
  */
 const SPLIT_HEADROOM = 1.25;
 /** How far the queues below popCheckpointFloor may exceed the total. */
@@ -83,7 +83,7 @@ const withIds = (queue: PopQueue | undefined, ids: readonly number[]): Checkpoin
  */
 export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMMANDS> {
   readonly name = 'pop';
-  /** These two are saved as tables of their own. */
+  /** The jobs that a group has skipped, and those that were removed. Both are saved as tables of their own. */
   readonly skipped: SkippedJobs;
   readonly removed: RemovedJobs;
   readonly room: WaitingRoom;
@@ -99,12 +99,14 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
   resets = 0;
   readonly journal: JobJournal;
   readonly #tables: Tables;
+  /** By group, then by queueKey(). An entry is made when the group's cursor first moves, and stays when it is idle. */
   #byGroup = new Map<string, Map<number, PopQueue>>();
   readonly #index = new CheckpointIndex();
   /** Replaced jobs whose last attempt the present command has ended. It is empty between commands. */
   readonly #outdated: (readonly [PopQueue, offset: number])[] = [];
   #queues = 0;
   #checkpoints = 0;
+  /** The result of prepareDrop(), until the deletion of its topic is applied. */
   readonly #prepared = new PreparedDrop<WithoutTopic<PopQueue>>();
 
   constructor(tables: Tables) {
@@ -405,7 +407,9 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     return passed < this.room.messagesFor(this.queue(group, topic.id, queueId));
   }
 
-  /** MESSAGE_NOT_FOUND: the job no longer waits. */
+  /**
+   * Gives a waiting job an urgent checkpoint of its own, for `runNow()`. MESSAGE_NOT_FOUND: the job no longer waits.
+   */
   #hasten(command: CommandOf<'popHasten'>, { index, logTimeMs }: AppliedEntry): CommandResult {
     const { group, topicId, queueId, offset } = command;
     const old = this.queue(group, topicId, queueId)?.checkpointWith(offset);
@@ -432,7 +436,10 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     return DONE;
   }
 
-  /** A separate `popLook` would be fenced again and again by the takes of busy workers. */
+  /**
+   * Moves the cursor past a job that is to become urgent. A separate `popLook` would be fenced again and again by the
+   * takes of busy workers.
+   */
   #lookPast({ group, topicId, queueId, offset }: CommandOf<'popHasten'>): CommandResult {
     const stored = this.#tables.topics.queue(topicId, queueId);
     if (stored === undefined) return refused('TOPIC_NOT_FOUND');
@@ -592,7 +599,10 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     return errors;
   }
 
-  /** A finish ends the progress of its job. After a reset, only the index still knows of that finish. */
+  /**
+   * Whether each finish of a job in the topic gets a row in the key index of the log. A finish ends the progress of its
+   * job, and after a reset of the group only that row still knows of it.
+   */
   #indexesFinishes(topicId: number): boolean {
     return this.#tables.featureLevel >= LevelOf.lastingProgress && this.#tables.progressTopics.mayHave(topicId);
   }
@@ -848,8 +858,9 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
   }
 
   /**
-   * Removes a running job when its attempt ends, unless that finishes it or makes it a dead letter. Every other end, such
-   * as a failure, a return or the death of the worker, moves the job to a checkpoint that #put() sees.
+   * For a running job that a newer one has replaced: removes it when its attempt ends, unless that finishes it or makes
+   * it a dead letter. Every other end, such as a failure, a return or the death of the worker, moves the job to a
+   * checkpoint that #put() sees.
    */
   endAfterAttempt({ group, topicId, queueId }: PopQueueAddress, offset: number): void {
     const queue = this.queue(group, topicId, queueId);
@@ -1034,6 +1045,7 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     this.#moved(queue);
   }
 
+  /** Commits the group's offset in the queue, which is its first unfinished message. */
   #moved(queue: PopQueue): void {
     // Cannot be rejected: the group and its offset exist since the first take.
     this.#tables.groups.setOffset(queue.group, queue.topicId, queue.queueId, queue.doneOffset());

@@ -27,8 +27,12 @@ class QueueCounts {
 }
 
 /**
- * The room that all groups and queues share: for waiting messages, and for keys in the leader's indexes. Apply depends
- * only on the first. The counts follow from the queues, and are not saved.
+ * Bounds the memory that order by key and fairness use. All groups and queues share two limits: one on the messages
+ * that wait before a cursor, and one on the keys in the leader's indexes. In a queue without room, the keys of later
+ * messages stay unknown, so these messages must wait, too.
+ *
+ * Apply depends only on the first limit, because only the leader knows keys. The counts follow from the queues, and are
+ * not saved.
  */
 export class WaitingRoom {
   readonly #tables: AtFeatureLevel;
@@ -91,5 +95,8 @@ export class WaitingRoom {
   }
 }
 
-/** With a backlog, each queue takes all that it may. So a queue gets no more than what stays free for the others. */
+/**
+ * With a backlog, each queue takes all that it may. So a queue gets no more than what stays free for the others: of
+ * 100, the first queue gets 50, and the second 25.
+ */
 const shareOf = (max: number, inQueue: number, inAll: number): number => Math.ceil((max - inAll - inQueue) / 2);

@@ -2,7 +2,7 @@ import { Fifo } from '../../../../base/fifo.ts';
 import type { QueueState, TopicState } from '../../../admin/topics/state/topics.ts';
 import type { Room, Take } from '../serving/plans.ts';
 
-/** Any read covers this many batches, and each message may be one. */
+/** The most messages of one take. One read must reach them all: it covers this many batches, and each may be one. */
 const MAX_TAKE = 512;
 const NO_GROWTH = { messages: 0, bytes: 0 } as const;
 
@@ -14,7 +14,7 @@ interface Growth {
   bytes: number;
 }
 
-/** Of one topic. It lasts as long as the topic and the leadership, so a send allocates no table. */
+/** What is on its way to one topic. It lasts as long as the topic and the leadership, so a send allocates no table. */
 interface Forecast {
   /** By queue id. */
   readonly byQueue: (Growth | undefined)[];
@@ -33,7 +33,8 @@ interface Batch {
 
 /**
  * The batches that are proposed but not applied, for topics at which pops wait. They tell where each queue is going to
- * end. That is a forecast: a batch may be a repetition, and other entries may place messages before it.
+ * end, so that ../service.ts can propose a take in the write group of the sends. That is a forecast: a batch may be a
+ * repetition, and other entries may place messages before it.
  */
 export class Arrivals {
   /** In log order. */
@@ -81,8 +82,8 @@ export class Arrivals {
   }
 
   /**
-   * Notes a batch that is left out. Until it is applied, a take could overtake it with a lower priority, or against
-   * fairness.
+   * Records that a proposed batch is left out of the forecast. Until it is applied, a take could overtake it with a
+   * lower priority, or against fairness.
    */
   miss(topic: TopicState, index: number): void {
     this.#forecastOf(topic).missedIndex = index;

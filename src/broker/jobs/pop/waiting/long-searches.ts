@@ -13,11 +13,13 @@ export const isLongSearch = ({ queues }: TopicState, { queueId, from }: PopReque
   (queueId < 0 || from === 'last') && queues.length >= MIN_QUEUES;
 
 /**
- * Pops that search many queues, and so wait for budget. Topics rotate. The limits of connections do not bound these
- * searches: those of a closed connection stay until they are next.
+ * Queues the searches of pops in topics with many queues, so that the scheduler can spread them over turns and other
+ * requests are not held up. Topics rotate. The queue has its own limit, because the limits of connections do not bound
+ * it: the searches of a closed connection stay until they are next.
  */
 export class LongSearches {
   readonly #context: BrokerContext;
+  /** The number of waiting searches in each topic. */
   readonly #byTopic = new WeakMap<TopicState, number>();
   #waiting = 0;
 

@@ -33,6 +33,7 @@ const NEVER = (): boolean => false;
 export class OpenPop implements GatedPop {
   readonly session: Session;
   readonly requestId: number;
+  /** The pop as the client has sent it, and as it is served: with the order and the limits of its group. */
   readonly asked: PopRequest;
   request: ServedRequest;
   /** null: the client cannot repeat it for the same answer. */

@@ -24,6 +24,7 @@ function inLine({ pops, overdue }: ParkingLot): Iterable<OpenPop> {
 
 /** @param hasBudget the caller spreads its attempts over turns, and needs to see whether the pop is parked again */
 type Resume = (pop: OpenPop, hasBudget: boolean) => void;
+/** Selects the pops that an event wakes. */
 type Wanted = (pop: OpenPop) => boolean;
 const ALL: Wanted = () => true;
 
@@ -54,8 +55,11 @@ class Alarm implements Deadline {
 }
 
 /**
- * Parked pops by topic and group, since any queue of a topic may serve them. One message wakes one pop of a group, not
- * all. An event of one group looks at no other group's pops: with thousands of groups on a topic, that would take
+ * The pops that have found no message and wait for one (long polling). Events and alarms wake them, and ../service.ts
+ * then searches again.
+ *
+ * They are listed by topic and group, since any queue of a topic may serve them. One message wakes one pop of a group,
+ * not all. An event of one group looks at no other group's pops: with thousands of groups on a topic, that would take
  * quadratic time.
  */
 export class ParkedPops {
@@ -68,6 +72,7 @@ export class ParkedPops {
    * that time.
    */
   readonly #visible = new Map<string, Alarm>();
+  /** The topics and groups that the present run of entries has changed. wakeGrown() wakes their pops after it. */
   readonly #grown = new Set<number>();
   readonly #changedGroups = new Set<string>();
   #size = 0;
@@ -95,7 +100,7 @@ export class ParkedPops {
     return this.#park(pop, topic, visibleInMs, pop.endMs);
   }
 
-  /** The same for a pop that must not get an empty answer yet, although its wait is over. */
+  /** Parks a pop whose wait is over, but which must not get an empty answer yet (overdue-pops.ts). */
   parkOverdue(pop: OpenPop, topic: TopicState, visibleInMs: number): boolean {
     return this.#park(pop, topic, visibleInMs, pop.endMs + MAX_OVERDUE_MS);
   }
@@ -120,7 +125,8 @@ export class ParkedPops {
     if (end.isOverdue) lot.overdue++;
     this.#size++;
     deadlines.set(end, Math.max(1, leftMs));
-    // The time also counts for equal pops, which are not tried and may wait longer than this one.
+    // The alarm is also set if this pop's wait ends before it: pops with the same request stay parked without a search
+    // of their own, and may wait longer.
     if (visibleInMs < limits.maxPullWaitMs) this.#visibleIn(topic, group, visibleInMs);
     return true;
   }
@@ -275,7 +281,8 @@ export class ParkedPops {
     const served = new Set<number>();
     // The entry is replaced when its last pop is woken and parked again.
     for (const pop of [...this.of(topicId, group)]) {
-      // If a pop finds nothing, pops with the same request would find nothing either: they stay parked.
+      // If a pop finds nothing, pops with the same request would find nothing either: they stay parked. This number
+      // stands for what matters of a request: its queue, and one of the three orders.
       const asked = 3 * pop.request.queueId + (pop.request.byKey === undefined ? Number(pop.request.ordered) : 2);
       // It may have been closed or answered between two steps, or as a consequence of an earlier pop in this loop.
       const wakes = !served.has(asked) && wanted(pop) && !pop.isSated() && this.release(pop);
