@@ -66,9 +66,9 @@ export class JobRuns {
     // A message that retention has copied is seen twice. The original, which is found last, knows more.
     const seen = sightingsFor(group, this.trace).filter(({ queue }) => queue.topic === topic);
     const places: Place[] = seen.toReversed().map((sighting) => ({ ...sighting, sighting }));
-    // If only replays are left, or nothing, the first place must come from other entries (`former-places.ts`).
     if (places.some((place) => !isReplay(place))) return distinct(places);
 
+    // Retention has deleted the original message, so other entries must tell its place (`former-places.ts`).
     this.#former ??= formerPlacesOf(this.#parts, this.texts, topic, this.#id);
     const taken = (await this.#former).filter((place) => place.group === group);
     const origins = this.lettersOf(group).flatMap(({ origin }) => (origin?.topicId === topic.id ? origin : []));
