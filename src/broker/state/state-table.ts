@@ -50,8 +50,9 @@ export interface LargeStateTable extends Omit<StateTable, 'pack'> {
 export type AnyStateTable = StateTable | LargeStateTable;
 
 /**
- * `error` is a number from protocol/errors.ts, 0 = success. Error and results are in the digest, and are returned to
- * the proposer of the command.
+ * `error` is a number from protocol/errors.ts, 0 = success. Error and results are returned to the proposer of the
+ * command. They are also mixed into the checksum by which replicas compare their states (digest.ts), so they must be
+ * equal on all replicas.
  */
 export interface CommandResult {
   readonly error: number;
@@ -92,8 +93,8 @@ export interface PlacedReferences {
 }
 
 /**
- * A table that receives stored batches which must not enter their queue yet: delayed messages and half messages. Their
- * sequence has been checked.
+ * A table that receives stored batches which must not enter their queue yet: delayed messages and half messages. Apply
+ * has already checked the producer's sequence number, so the batch is no duplicate.
  */
 export interface DeferredBatches {
   /** @param flag the BatchFlag of the deferral @returns an error number, 0 = accepted */

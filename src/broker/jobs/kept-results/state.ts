@@ -23,7 +23,11 @@ export const MAX_SMALL_BYTES = 1024;
 export const topicFor = (json: string): ResultsTopic =>
   Buffer.byteLength(json) > MAX_SMALL_BYTES ? LARGE_RESULTS_TOPIC : RESULTS_TOPIC;
 
-/** The key index lists the entries with results for each stretch of the log, so that packing reads no others. */
+/**
+ * Packing must find the entries with results without reading the whole log. So the log is divided into *stretches* of
+ * this size, and apply puts each such entry into the index of message keys, under a made-up key for its stretch
+ * (listHash()). A search for that key gives the *list* of these entries (`entry-lists.ts`).
+ */
 export const STRETCH_BYTES: number = 1024 * 1024;
 /** These lists are indexed under an id that no topic has. */
 export const LISTS_TOPIC_ID = 0;
@@ -104,8 +108,9 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
   }
 
   /**
-   * The log time from which a reader must search the notes before it tries the packed results. An earlier note is never
-   * newer than a packed result of its job.
+   * The log time from which a reader of a result must search the notes in the log, before it tries the packed results.
+   * The notes before this time can wait until both have found nothing: if the job has a packed result, none of those
+   * notes is newer than that result.
    */
   get unpackedSinceMs(): number {
     const { segments, topics } = this.#tables;

@@ -7,7 +7,10 @@ const PER_PART = 64;
 
 /**
  * The source of the list of dead letters (`candidates.ts`): the group's dead letters from the topic, newest first. A
- * place is [−time, −offset].
+ * *place* is the list's sort key and cursor, here [−time, −offset].
+ *
+ * A group has one queue for the dead letters of all its topics. For a letter from another topic only the place is
+ * yielded, so that a page that runs out of time can end there.
  */
 export async function* deadJobs(scope: Scope, after: ListPlace): AsyncGenerator<Candidate | Pick<Candidate, 'place'>> {
   const { context, locator, group, topic } = scope;

@@ -32,8 +32,9 @@ export function dueRetriesOf(state: BrokerStateMachine, group: string): DueRetri
 /**
  * Workers never read the queue of a stream's retries, so they may take a group over only when those are done.
  *
- * A group in the pop table has had jobs since its last member. If it has retries, its workers have taken it over under
- * an earlier release. They go on, because an upgrade must not stop them.
+ * A group that has queues in the pop table is not refused. Apply removes a stream's rows from that table when members
+ * come or go (`../groups/state/group-commands.ts`), so workers have taken this group over already. If it has retries
+ * all the same, an earlier release allowed the takeover, and an upgrade must not stop the workers.
  * @returns null if the group may pop
  */
 export function takeoverRefusal(

@@ -15,16 +15,20 @@ import { Walks } from './walks.ts';
 
 const MAX_READ_MS = 1_000;
 /**
- * These events are shown even without the id of their job. They need no delivery, so perhaps no entry has repeated that
- * id. Retention can delete an old job right after such an event, and an error would then stop followers that are only
- * seconds behind.
+ * These events are shown even if the id of their job is lost. Once retention has deleted a job's message, the id is
+ * known only from an entry that repeats it, usually a delivery (`../former-places.ts`). But a job can be removed or
+ * hastened without a delivery, and retention can delete an old job right afterwards. An error would then stop programs
+ * that are only seconds behind with reading the events.
  */
 const MAY_LACK_ID: ReadonlySet<Fact['type']> = new Set(['removed', 'hastened']);
 
 type Request = RequestBody<'jobEvents'>;
 type Read = Pick<ResponseBody<'jobEvents'>, 'events' | 'next' | 'isBehind'>;
 
-/** The place that lies behind the events of all applied entries, and before those of all later ones. */
+/**
+ * A *place* is a cursor in the events: [log time, position]. This one lies after the events of all applied entries, and
+ * before those of all later ones.
+ */
 export const endOfLog = ({ logTimeMs, endPosition }: BrokerStateMachine): ListPlace => [logTimeMs, endPosition];
 
 const bytesOf = (rows: readonly EventRow[]): number =>
@@ -183,8 +187,8 @@ export class PageReader {
 }
 
 /**
- * A read of a job that retention has just relocated or deleted fails with OFFSET_OUT_OF_RANGE. A follower would take
- * that code for a lost cursor, so it becomes NOT_READY, and the follower asks again.
+ * A read of a job that retention has just relocated or deleted fails with OFFSET_OUT_OF_RANGE. The program that reads
+ * the events would take that code for a lost cursor. So the code becomes NOT_READY, and the program asks again.
  */
 function askAgainIfMoved(error: unknown): never {
   const isMoved = error instanceof LedgerError && error.code === 'OFFSET_OUT_OF_RANGE';

@@ -18,11 +18,16 @@ const MAX_CONSUMERS = 20_000;
 /** A consumer that pops in a loop asks again within this time after an empty answer. */
 export const POLL_GAP_MS = 5_000;
 
-/** A pop consumer, as the leader has seen it. Times are monotonic. */
+/**
+ * A pop consumer, as the leader has seen it. Times are monotonic.
+ *
+ * There are four kinds: `handler` is a worker of LedgerMQ's client, and `manual` a program that calls pop() itself.
+ * `push` and `simple` are RocketMQ's PushConsumer and SimpleConsumer. A worker over HTTP counts as `push`.
+ */
 export class KnownConsumer {
   readonly name: string;
   readonly address: string;
-  /** null: it pops through gateways. */
+  /** null: the consumer pops through a gateway (RocketMQ's protocols, or HTTP), and has no connection of its own. */
   readonly session: Session | null;
   kind: PopConsumerKind = 'manual';
   /** Unlike other `push` consumers, it fetches nothing ahead, and sends no pop while it works. */
@@ -30,9 +35,9 @@ export class KnownConsumer {
   /** The topics that it pops, up to MAX_LISTED_TOPICS. A topic is removed when its consumer says that it closes. */
   readonly topics = new Set<string>();
   isOrdered = false;
-  /** The orders that it has asked for, by topic (worker-orders.ts). */
+  /** By topic: whether the consumer has asked for order by key or by queue (worker-orders.ts). */
   readonly orders = new Map<string, GroupOrder>();
-  /** Arrival of its last pop, and the time that this may wait. */
+  /** The arrival of the consumer's last pop, and how long that pop may wait for messages. */
   poppedMs = 0;
   waitMs = 0;
   /** It has sent a pop since its last delivery. */
@@ -82,7 +87,7 @@ export class KnownConsumer {
  * learns of a consumer with its next pop or renewal, and of its deliveries when it renews them.
  */
 export class ConsumerRegistry {
-  /** Notified when a consumer gets or renews a delivery. */
+  /** Called when a consumer gets or renews a delivery. `closed-workers.ts` learns from it which workers have jobs. */
   onHeld: ((consumer: KnownConsumer, group: string) => void) | null = null;
   readonly #clock: Pick<Clock, 'monotonicMs'>;
   /** By group, then by connection, or by the id that a gateway has given. */
@@ -104,7 +109,8 @@ export class ConsumerRegistry {
     const consumer = this.#byGroup.get(group)?.get(key) ?? this.#add(group, key, said?.address ?? '');
     consumer.kind = said?.kind ?? 'manual';
     consumer.isHttp = said?.isHttp === true;
-    // Its last job may have been reserved for hours, and it never says that it closes.
+    // A worker over HTTP counts as present for the invisible time of its job, which can be hours. It pops only when
+    // that job is done, so that time ends here. Otherwise a worker that stops would stay listed for those hours.
     if (consumer.isHttp) consumer.presentUntilMs = 0;
     consumer.isOrdered = ordered;
     consumer.poppedMs = nowMs;
@@ -146,8 +152,9 @@ export class ConsumerRegistry {
     consumer.delivered += checkpoint.left;
     consumer.hasPoppedAgain = false;
     this.#hold(consumer, queue, checkpoint);
-    // Only a connection tells when a consumer is gone that is silent while it works.
-    // A worker over HTTP has none, but may be silent for as long as its job is reserved.
+    // A consumer may be silent while it works, so it stays listed for the invisible time, or until its connection
+    // closes. A consumer of RocketMQ has no connection here, so it would stay listed long after a crash, and gets no
+    // such time. A worker over HTTP gets the time all the same, because it need not send anything during a job.
     if (consumer.session !== null || consumer.isHttp) this.#expect(consumer, invisibleMs);
   }
 
@@ -186,9 +193,11 @@ export class ConsumerRegistry {
   }
 
   /**
-   * Whether the consumer has died that held a checkpoint until its invisible time ended. Otherwise it has chosen not to
-   * acknowledge the messages. In doubt it has died: that costs a delivery, whereas the other mistake makes dead letters
-   * of messages that never ran.
+   * Called for a checkpoint whose invisible time has ended: whether its consumer has died, or is alive and has chosen
+   * not to acknowledge the messages.
+   *
+   * In doubt, the consumer counts as dead. If that is wrong, the last attempt is merely repeated. The opposite mistake
+   * would make dead letters of messages that the consumer had fetched, but never ran (../serving/redelivery.ts).
    */
   hasDied(checkpoint: Checkpoint): boolean {
     const holder = this.holderOf(checkpoint);

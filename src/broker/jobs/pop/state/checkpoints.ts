@@ -39,12 +39,19 @@ export interface DeliveryState {
 }
 
 /**
- * The id of the checkpoint that a `popRelease` makes for one of its jobs. An entry has more bytes than jobs, so no
- * other checkpoint has it. It is negative, and so equals no token and no receipt.
+ * The id of the checkpoint that a `popRelease` makes for one of its jobs. The entry's token cannot be the id, because
+ * this command makes several checkpoints in one queue. `position + at` is unique: an entry has more bytes than jobs, so
+ * the sum stays below the position of the next entry. The id is negative, so it equals no token, and no consumer has a
+ * receipt with it.
+ * @param position of the entry
+ * @param at index of the job in the command
  */
 export const releasedId = (position: number, at: number): number => Number.MIN_SAFE_INTEGER + position + at;
 
-/** An urgent job has been visible since this log time. So it sorts before all others, and needs no further state. */
+/**
+ * The `invisibleUntilMs` of an urgent job. Its checkpoint thus seems to have been visible for longer than all others,
+ * and sorts before them. So urgency needs no field of its own.
+ */
 export const URGENT_MS = 0;
 
 /** A delivery below feature level 8, where snapshots have no room for its state. */
@@ -55,7 +62,7 @@ export const plainDelivery = (): DeliveryState => ({ phase: Phase.held, sinceMs:
  * acknowledged.
  */
 export class Checkpoint {
-  /** Token of the entry that made it (tokens.ts), or from releasedId(). */
+  /** Token of the entry that made the checkpoint (../../../state/tokens.ts), or from releasedId(). */
   readonly id: number;
   readonly baseOffset: number;
   readonly count: number;

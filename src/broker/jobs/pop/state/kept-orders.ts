@@ -16,8 +16,12 @@ interface Tables {
 }
 
 /**
- * The order that the workers of a group have asked for in a topic. It outlasts these workers and their leader, because
- * a worker without order may be the first to pop afterwards. `../consumers/worker-orders.ts` decides on changes.
+ * Whether the workers of a group have asked to get a topic's jobs in order by key or by queue (their option `ordered`).
+ * This is replicated, so that it outlasts these workers and the leader. Otherwise a worker without that option could be
+ * the first to pop afterwards, and would get jobs out of order.
+ *
+ * `../consumers/worker-orders.ts` proposes the changes. A row goes with a command whose order is '', with its group or
+ * its topic, and when the group forgets the topic.
  */
 export class KeptOrders implements StateTable, CommandHandler<typeof ORDER_COMMANDS> {
   readonly name = 'keptOrders';
@@ -60,7 +64,8 @@ export class KeptOrders implements StateTable, CommandHandler<typeof ORDER_COMMA
   }
 
   topicDropped({ id, internal }: TopicState): void {
-    // Each deleted group drops its internal topics, and its rows with them.
+    // Internal topics are skipped, or each deletion of a group would scan all groups. That deletion drops the group's
+    // retry and dead-letter topics, but has already removed the group's own rows with dropGroup().
     if (!internal) for (const group of this.#byGroup.keys()) this.dropGroup(group, id);
   }
 

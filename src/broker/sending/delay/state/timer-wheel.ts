@@ -59,13 +59,15 @@ export class TimerWheel {
    */
   addedIndex = 0;
   /**
-   * The retries that wait without a timer of their own: a series of n messages has one timer, and adds n − 1 here. It
-   * only corrects the number that operators see. Always 0 below feature level 7.
+   * The number of retries that wait without a timer of their own. The retries of n neighbouring messages of a batch can
+   * share one timer (a *series*, ../../references/state/reference-series.ts), which adds n − 1 here. It only corrects
+   * the number of timers that operators see. Always 0 below feature level 7.
    */
   joinedRetries = 0;
   /**
    * Index of the entry after the last `timerHold` command; 0 if there was none. A batch in that entry gets a timer even
-   * if its time of day is over by log time (../clock-wait.ts).
+   * if log time has passed its `deliverAt`. The leader asks for that when log time is ahead of the clocks, because the
+   * batch would be delivered early (../clock-wait.ts).
    */
   forcedTimerIndex = 0;
 

@@ -4,7 +4,9 @@
  */
 
 export interface Span {
-  /** Size of its entries, without padding: about the space that a trim frees. */
+  /**
+   * Size of the span's entries, without the padding that fills each write to 4 KiB: about the space that a trim frees.
+   */
   readonly entryBytes: number;
   /** With padding, as `retentionBytes` counts. */
   readonly logBytes: number;
@@ -12,14 +14,15 @@ export interface Span {
 }
 
 /**
- * Among 64 spans, there are always two neighbours whose shares of `entryBytes` and of `logBytes` add up to about this
- * or less.
+ * Among 64 spans (`StateLimits.maxTrimPlaces`), there are always two neighbours whose shares of `entryBytes` and of
+ * `logBytes` add up to about this or less.
  */
 const SMALL_SHARE = 1 / 16;
 
 /**
  * Finds the two neighbouring spans with the smallest share of the log. Both sizes count. By `entryBytes` alone, quiet
- * days would become one span; by `logBytes` alone, a peak would be divided as coarsely as padding.
+ * days would become one span, because a quiet log is mostly padding. By `logBytes` alone, a busy time would get no more
+ * places than the same length of padding, although a trim frees far more space there.
  * @param spans at least two
  * @param maxMs a pair that lasts longer is taken only if no shorter one is small: its oldest messages could not be
  * deleted before its newest are old enough
@@ -38,8 +41,9 @@ export function smallestPair(spans: readonly Span[], maxMs: number): number {
 }
 
 /**
- * Joins the offsets of two merged places. Both lists and the result are pairs [queue key, next offset], ascending by
- * key. For a queue in both lists, the later offset counts.
+ * Each place lists the next offset of every queue that has grown since the place before. This joins the lists of two
+ * places that are merged. Both lists and the result are flat pairs [queueKey(), next offset], ascending by key. For a
+ * queue in both lists, the later offset counts.
  */
 export function mergedOffsets(earlier: readonly number[], later: readonly number[]): number[] {
   const merged: number[] = [];

@@ -5,9 +5,13 @@ import type { Deadline } from '../../../requests/deadlines.ts';
 import type { PendingCommands } from '../../../requests/proposals/pending-commands.ts';
 
 /**
- * Ends the keeping of an unread topic (`state.ts`) when its first reader has no backlog. A pull writes no entry, so
- * apply would not learn of that reader. The leader therefore proposes `topicPulled` at the first pull, and again when
- * the reader's time to catch up is over.
+ * Tells the state that an unread topic (`state.ts`) has been pulled, so that retention stops keeping its messages for a
+ * first reader.
+ *
+ * Apply notices a consumer group by its first offset. But a pull without a group, or by a broadcasting member, gives no
+ * consumer group an offset, and a pull writes no entry. So the leader proposes `topicPulled` at the topic's first pull.
+ * If the topic has messages that outlasted the log, that command only gives the reader `retentionMs` to catch up. The
+ * leader proposes it again when that time is over, and then the topic counts as read.
  */
 export class FirstPulls implements Deadline, Lifecycle {
   readonly #context: BrokerContext;
@@ -22,7 +26,10 @@ export class FirstPulls implements Deadline, Lifecycle {
     this.#commands = commands;
   }
 
-  /** Called for each pull. If the proposal fails, the next pull repeats it. */
+  /**
+   * Called for each pull. If the proposal fails, the next pull repeats it. A pull that only shows messages to an
+   * operator (LOOKING_MEMBER) does not count.
+   */
   pulled({ topic: name, member }: PullRequest): void {
     const { leadership, state } = this.#context;
     const topic = state.topics.named(name);
