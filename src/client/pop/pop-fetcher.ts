@@ -44,6 +44,11 @@ interface Feed {
   readonly shares: PopShares;
   /** Waiting pops that were full since any pop was not. */
   fullPops: number;
+  /**
+   * A pop for a backlog got nothing under a limit, and all pops since then were full. The waiting pops take each place
+   * that becomes free, so a quick, full answer does not show that a further pop would get a message.
+   */
+  isAtLimit: boolean;
   /** It pauses after a pop that has failed, or that the broker did not hold. */
   isResting: boolean;
   failures: number;
@@ -111,6 +116,7 @@ export class PopFetcher {
       claimed: 0,
       shares: new PopShares(),
       fullPops: 0,
+      isAtLimit: false,
       isResting: false,
       failures: 0,
     };
@@ -248,6 +254,7 @@ export class PopFetcher {
       feed.flow = 'steady';
       feed.fullPops = 0;
     }
+    feed.isAtLimit = popped === null && source.receipts.acks.frees === 'place';
     if (popped === null) return;
     if (this.#ports.isPaused(source.topic)) await PoppedMessage.giveBackAll(popped);
     else this.#handlers.add(popped);
@@ -259,6 +266,7 @@ export class PopFetcher {
     const hasWaited = feed.shares.answered(this.#timed(askedMs, waitMs), feed.source.tripMs);
     const isFull = popped !== null && this.#isFull(popped, count);
     feed.fullPops = isFull ? feed.fullPops + 1 : 0;
+    feed.isAtLimit &&= isFull;
     if (popped === null) {
       const pauseMs = feed.isResting ? 0 : feed.idlePause.afterEmptyMs(askedMs, waitMs);
       if (pauseMs > 0 || waitMs === this.#settings.waitMs) feed.flow = 'idle';
@@ -269,7 +277,8 @@ export class PopFetcher {
     // A source that must first pass expired messages would always lose the handlers to another one's backlog.
     const isPassing = popped.length === 0 && this.#feeds.some(({ flow }) => flow === 'backlog');
     // Had there been a backlog, the pop would not have waited.
-    const hasBacklog = isFull && (!hasWaited || feed.fullPops >= SLOW_FULL_POPS || this.#settings.ordered);
+    const isOnePopEnough = !hasWaited && !feed.isAtLimit;
+    const hasBacklog = isFull && (isOnePopEnough || feed.fullPops >= SLOW_FULL_POPS || this.#settings.ordered);
     feed.flow = isPassing || hasBacklog ? 'backlog' : 'steady';
     // The consumer was paused while the pop was parked at the broker. Give the messages back, so that others can have
     // them.

@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, expect, type MockInstance, test, vi } from 'vitest';
+import { PopService } from '../../../src/broker/jobs/pop/service.ts';
 import type { JobContext, PopConsumerOptions } from '../../../src/index.ts';
 import { LogCounts } from '../../../src/log/log-counts.ts';
 import { MAX_WAIT_MS } from '../../../src/replica/proposer.ts';
@@ -78,6 +79,29 @@ test.each([
       expect(((groups[59] as number) - (groups[9] as number)) / 50).toBeLessThanOrEqual(1.1);
     }),
 );
+
+test('a worker with more handlers than its limit needs one write group and about one pop to refill them', () =>
+  simulate(1, ['a'], async ({ client }) => {
+    const refills = 100;
+    const concurrency = 5;
+    const queue = client().jobs('T');
+    await queue.create();
+    await queue.addMany(Array.from({ length: refills * concurrency }, () => ({ body: 'x' })));
+    await queue.limit({ concurrency });
+
+    using pops = vi.spyOn(PopService.prototype, 'pop');
+    const before = writeGroups();
+    const { promise, resolve } = Promise.withResolvers<void>();
+    let left = refills * concurrency;
+    const handler = (): void => {
+      if (--left === 0) resolve();
+    };
+    await queue.work(handler, { concurrency: 4 * concurrency });
+    await promise;
+
+    expect((writeGroups() - before) / refills).toBeLessThanOrEqual(1.1);
+    expect(pops.mock.calls.length / refills).toBeLessThanOrEqual(1.2);
+  }));
 
 test('a lone acknowledgement waits for a write, but not if the program awaits it or closes', () =>
   simulate(1, ['a'], async ({ client, sleep, nowMs }) => {
