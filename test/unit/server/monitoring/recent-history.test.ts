@@ -30,10 +30,10 @@ function state(): BrokerStateMachine {
     members: new Map([['worker', {}]]),
     plan: { strategy: 'sticky' },
   };
-  const pop = { queuesOf: () => undefined };
+  const pop = { queuesOf: () => undefined, queue: () => undefined };
   return {
     topics: { public: () => [topic], queue: () => queue },
-    groups: { all: () => [group] },
+    groups: { all: () => [group], named: () => group },
     pop,
   } as unknown as BrokerStateMachine;
 }
