@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { checkCounts, drain } from '../ours.ts';
-import type { Row } from '../row.ts';
+import { type Row, WARM_UP_SIZE } from '../row.ts';
 import { bodyOf, drainRate, numberOf, times } from '../work.ts';
 
 const PRIORITIES = 8;
@@ -40,6 +40,9 @@ const limited = (concurrency: number, size: number): Row => ({
   },
 });
 
+/** Under a limit, each round has few jobs. So the rows' own sizes would end before V8 has compiled a round. */
+const LIMITED_WARM_UP: Row = { ...limited(20, WARM_UP_SIZE), name: 'warm-limits' };
+
 /** Adds delayed jobs, and waits until the first is due. A slow machine needs a further try with more time. */
 async function whenDue<Queue>(add: (dueMs: number) => Promise<Queue>, leadMs = 600): Promise<Queue> {
   const dueMs = Date.now() + leadMs;
@@ -73,8 +76,8 @@ export const WORKER_ROWS: readonly Row[] = [
   PLAIN_WORKER,
   withBodies('worker-20k', '20 KiB', 20 * 1024, 1_500),
   withBodies('worker-1m', '1 MiB', 1024 * 1024, 40),
-  limited(20, 3_000),
-  limited(1, 400),
+  { ...limited(20, 3_000), warmUp: LIMITED_WARM_UP },
+  { ...limited(1, 400), warmUp: LIMITED_WARM_UP },
   {
     name: 'priorities',
     title: `${PRIORITIES} priorities`,
