@@ -1,5 +1,5 @@
 import type { TopicState } from '../broker/admin/topics/state/topics.ts';
-import { movedUnitsOf } from '../broker/sending/delay/state/moved-units.ts';
+import { relocatedTimersOf } from '../broker/sending/delay/state/relocated-timers.ts';
 import { dueOf } from '../broker/sending/delay/state/timers.ts';
 import { DeliveryEntry } from '../broker/sending/references/state/delivery.ts';
 import { decodeCommand } from '../broker/state/commands.ts';
@@ -27,7 +27,8 @@ type Found = Omit<FoundBatch, 'cursor'>;
 /**
  * Reads all messages that are left in a log, damaged or not. Where the state is known and the log is committed, they
  * are exactly those that consumers saw, and the delayed and held ones that still wait. All others are marked as
- * uncertain. Half messages count only with a commit. Retries are left out: their messages are in their first queue, too.
+ * uncertain. Half messages count only with a commit. Retries are left out: their messages are in their first queue,
+ * too.
  */
 export class Salvage {
   /** The first gaps, and the number of all. */
@@ -144,7 +145,7 @@ export class Salvage {
     if (command.type === 'halvesCarry' || (command.type === 'keep' && entry.index <= this.#last.appliedIndex)) return;
     // These references name jobs that have left the broker group.
     if (command.type === 'parcelPack') return;
-    const timers = 'units' in command ? (movedUnitsOf(command, delivery) ?? []) : [];
+    const timers = 'units' in command ? (relocatedTimersOf(command, delivery) ?? []) : [];
     const duesMs = timers.flatMap(({ dueMs, parts }) => parts.map(() => dueMs));
     for (const [at, reference] of delivery.references.entries()) {
       const { topicId, queueId } = command.type === 'keep' ? command : reference;

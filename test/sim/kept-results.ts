@@ -117,7 +117,7 @@ class Weeks extends SmallDisks {
     );
     try {
       await work();
-      await this.until('all is packed', LIMIT_MS, () => this.state.keptResults.unpacked.length === 0);
+      await this.until('all is packed', LIMIT_MS, () => this.state.keptResults.unpreserved.length === 0);
     } finally {
       unpatch();
     }
@@ -207,7 +207,7 @@ export async function fullDisks(seed: number): Promise<void> {
   const weeks = await Weeks.begin(seed, 60, 100 * SEGMENT_BYTES);
   await weeks.finishParts(2_000);
   await weeks.sendNoise(2);
-  await weeks.until('all is packed', LIMIT_MS, () => weeks.state.keptResults.unpacked.length === 0);
+  await weeks.until('all is packed', LIMIT_MS, () => weeks.state.keptResults.unpreserved.length === 0);
   for (let rounds = 0; weeks.lost === 0; rounds++) {
     check(rounds < 30, 'the results were never given up');
     weeks.leaveFree(1.5);

@@ -8,7 +8,7 @@ import { withStateLimits } from './state-limits.ts';
 
 const ONE = ['r1'];
 const SEGMENTS = '/data/commitlog';
-const LIMITS = { maxTrimPlaces: 3 };
+const LIMITS = { maxTrimPoints: 3 };
 const SETTINGS = { retentionBytes: 9 * SEGMENT_BYTES };
 
 /** filesBegin() alone leaves out the files that stay because the snapshot at the new start is lost. */
@@ -33,7 +33,7 @@ export function longLog(seed: number): Promise<void> {
       moments.push({ timeMs, nextOffset: topics.named('orders')?.queues[0]?.nextOffset });
       // Besides the places: the log's start, and the newest state.
       const saved = snapshotPaths(world.machine('r1').disk).length;
-      if (saved > LIMITS.maxTrimPlaces + 2)
+      if (saved > LIMITS.maxTrimPoints + 2)
         throw new Violation('unbounded', `${saved} snapshots after ${segment} segments`);
     }
     await world.until('the files follow a trim', () => isTrimmed(world));

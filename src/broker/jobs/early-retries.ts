@@ -15,7 +15,7 @@ const PIECE = 256;
 /** A request ends after this time, and its client sends the next. */
 const MAX_RUN_MS = 1_000;
 
-/** The places of the jobs that a request has chosen; undefined: all retries of the job queue. */
+/** The sort keys of the jobs that a request has chosen; undefined: all retries of the job queue. */
 type Chosen = RequestBody<'jobRetriesRun'>['only'];
 
 /**

@@ -241,10 +241,10 @@ function packResult([number, { index, results, note, topic }]: [number, StoredRe
   return [number, index, results, note, topic === null ? null : putOfRecord(topic)];
 }
 
-/** Approximate memory of an empty answer, and of one place of a topic, in numbers. */
+/** Approximate memory of an empty answer, and of one share in a topic's placement, in numbers. */
 const ANSWER_SIZE = 16;
-const PLACE_SIZE = 8;
+const SHARE_SIZE = 8;
 
 function sizeOf({ results, note, topic }: StoredResult): number {
-  return ANSWER_SIZE + results.length + note.length + (topic === null ? 0 : PLACE_SIZE * (1 + topic.placement.length));
+  return ANSWER_SIZE + results.length + note.length + (topic === null ? 0 : SHARE_SIZE * (1 + topic.placement.length));
 }

@@ -1,7 +1,7 @@
 /** remove() and removeAll() with the state `finished`, as an application sees them. */
 import { inspect } from 'node:util';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { ResultPacker } from '../../../src/broker/jobs/kept-results/service.ts';
+import { ResultPreserver } from '../../../src/broker/jobs/kept-results/service.ts';
 import { StateLimits } from '../../../src/broker/limits.ts';
 import { type AddedJob, NonRetryableError, type PoppedMessage } from '../../../src/index.ts';
 import { SocketlessHttp } from '../../tools/support/http-jobs.ts';
@@ -194,8 +194,8 @@ scenario('an erasure fails unless it would outlast a trim that does not wait for
   await mails.remove(ann, FINISHED);
 
   // The packer behaves like this on nearly full disks.
-  vi.spyOn(ResultPacker.prototype, 'afterApply').mockReturnValue();
-  vi.spyOn(ResultPacker.prototype, 'neededFrom').mockReturnValue(Number.POSITIVE_INFINITY);
+  vi.spyOn(ResultPreserver.prototype, 'afterApply').mockReturnValue();
+  vi.spyOn(ResultPreserver.prototype, 'neededFrom').mockReturnValue(Number.POSITIVE_INFINITY);
   onTestFinished(() => void vi.restoreAllMocks());
   const ofBob = await mails.remove(bob, FINISHED).catch(() => 'failed');
   await passDays(1, 7);

@@ -1,5 +1,5 @@
 import { KeptResultTable } from '../../../src/broker/jobs/kept-results/state.ts';
-import { type Round, UnpackedReader } from '../../../src/broker/jobs/kept-results/unpacked-reader.ts';
+import { type Round, UnpreservedReader } from '../../../src/broker/jobs/kept-results/unpreserved-reader.ts';
 import { smallQuota, tenWeeks } from '../kept-results.ts';
 import { type Canary, patch } from './canary.ts';
 
@@ -7,10 +7,10 @@ import { type Canary, patch } from './canary.ts';
 function trustProposedRounds(): () => void {
   const proposed = new Set<string>();
   return patch(
-    UnpackedReader.prototype,
+    UnpreservedReader.prototype,
     'rounds',
     (original) =>
-      async function* (this: UnpackedReader, ...args: never[]) {
+      async function* (this: UnpreservedReader, ...args: never[]) {
         for await (const round of original.apply(this, args) as AsyncIterable<Round>) {
           const name = `${round.topic} ${round.results[0]?.key}`;
           const results = proposed.has(name) ? [] : round.results;

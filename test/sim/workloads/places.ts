@@ -37,7 +37,7 @@ export function makePlaces(prng: Prng): Workload {
     topics: [TOPIC],
     actors: [produce],
     config: { segmentBytes: 320 * KIB, retentionBytes: 3 * 1024 * KIB },
-    stateLimits: { maxTrimPlaces: prng.pick([3, 4, 6]) },
+    stateLimits: { maxTrimPoints: prng.pick([3, 4, 6]) },
     unfinished: () => null,
     judge: () => {},
   };

@@ -82,12 +82,12 @@ export class Level12Entries extends Level11Entries {
   /** The packing of the oldest result finds nothing. Later results still wait for theirs. */
   #loseResult(): void {
     const { keptResults } = this.machine;
-    const [{ from, to }] = keptResults.unpacked as [(typeof keptResults.unpacked)[number]];
+    const [{ from, to }] = keptResults.unpreserved as [(typeof keptResults.unpreserved)[number]];
     this.command({ type: 'resultsOpen', topic: RESULTS_TOPIC, defaultBytes: 2 ** 28 });
     this.command({ type: 'resultsPacked', topic: RESULTS_TOPIC, from, to, count: 0 });
 
     expect(keptResults.lost).not.toBeNull();
-    expect(keptResults.unpacked).not.toEqual([]);
+    expect(keptResults.unpreserved).not.toEqual([]);
   }
 
   /** The queue has come here from `b`, which borrows its limit. The next change has begun. */

@@ -14,7 +14,7 @@ import { acksManually } from '../../../protocol/operations/pops.ts';
 import type { RequestBody } from '../../../protocol/operations.ts';
 import type { BrokerContext } from '../../context.ts';
 import { noteHandlerError } from '../../jobs/health/events.ts';
-import type { ResultPacker } from '../../jobs/kept-results/service.ts';
+import type { ResultPreserver } from '../../jobs/kept-results/service.ts';
 import { resultsStatus } from '../../jobs/kept-results/status.ts';
 import { isOutOfRoom } from '../../jobs/pop/by-key/keyed-pops.ts';
 import type { ConsumerRegistry } from '../../jobs/pop/consumers/consumer-registry.ts';
@@ -57,7 +57,7 @@ export interface DiagnosisSources {
   readonly transactions: Pick<TransactionService, 'hasProducer'>;
   readonly givenUp: Pick<GivenUpService, 'returned'>;
   readonly retention: Pick<RetentionService, 'expiring' | 'obstacle' | 'erasureObstacle'>;
-  readonly resultPacker: Pick<ResultPacker, 'quotaBytes'>;
+  readonly resultPreserver: Pick<ResultPreserver, 'quotaBytes'>;
   readonly popConsumers: Pick<ConsumerRegistry, 'groups' | 'of'>;
 }
 
@@ -176,7 +176,7 @@ export class DiagnosisService {
   #results(): Pick<Diagnosis, 'results'> {
     const { replica, state } = this.#context;
     const results = resultsStatus(state, replica.logTimeMs() - RECENT_DROP_MS);
-    return { results: { ...results, maxBytes: this.#sources.resultPacker.quotaBytes } };
+    return { results: { ...results, maxBytes: this.#sources.resultPreserver.quotaBytes } };
   }
 
   #retentionWaits(session: Session): Pick<Diagnosis, 'retentionWait' | 'erasureWait'> {

@@ -60,7 +60,7 @@ export class RoutePushes implements Lifecycle {
     this.#scheduler = scheduler;
     this.#routes = routes;
     this.#access = access;
-    this.#endListener = routes.onChange((change) => this.#note(change));
+    this.#endListener = routes.onChange((change) => this.#recordChange(change));
   }
 
   get sessions(): number {
@@ -123,7 +123,7 @@ export class RoutePushes implements Lifecycle {
    * Adds a change to the next pass. A push can't say that a topic was deleted: clients find out at their next request
    * for it.
    */
-  #note({ brokers, topics }: RouteChange): void {
+  #recordChange({ brokers, topics }: RouteChange): void {
     if (this.#asked.size === 0 || brokers.length + topics.length === 0) return;
     this.#changed ??= { brokers: new Set(), topics: new Set() };
     for (const { brokerName } of brokers) this.#changed.brokers.add(brokerName);

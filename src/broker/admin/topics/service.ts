@@ -27,12 +27,12 @@ import { overlookedQueues } from './overlooked-queues.ts';
 import {
   changeOfRecord,
   mergeOfRecord,
-  placeOf,
   putFault,
   putOfRecord,
   recordFault,
   recordOfRequest,
   routeOfRecord,
+  topicShareOf,
 } from './state/topic-records.ts';
 import type { TopicState } from './state/topics.ts';
 import type { ClusterTopics } from './topic-reconciler.ts';
@@ -53,7 +53,7 @@ export interface TopicServiceOptions {
  * in queues that end at 0. That is safe, since offset 0 is the start of a queue under every shift.
  */
 const isArriving = ({ placement, queues }: TopicState, brokerName: string): boolean =>
-  placeOf(placement, brokerName)?.perm === Perm.read && queues.every(({ nextOffset }) => nextOffset === 0);
+  topicShareOf(placement, brokerName)?.perm === Perm.read && queues.every(({ nextOffset }) => nextOffset === 0);
 
 const YOUNG = { from: 'young', timeMs: 0 } as const;
 

@@ -6,7 +6,7 @@ import type { Lifecycle } from '../../lifecycle.ts';
 import type { Deadline } from '../../requests/deadlines.ts';
 import type { PendingCommands } from '../../requests/proposals/pending-commands.ts';
 import { overlookedQueues } from './overlooked-queues.ts';
-import { placeOf, putFault, putOfRecord, sameRecord } from './state/topic-records.ts';
+import { putFault, putOfRecord, sameRecord, topicShareOf } from './state/topic-records.ts';
 
 /** The part of gossip that tells the reconciler what other groups have applied. */
 export type ClusterTopics = Pick<ClusterGossip, 'onTopic' | 'appliedTopics' | 'allAppliedTopics' | 'forgetsDeleted'>;
@@ -32,7 +32,7 @@ export function heardOf(
   heard: TopicRecord,
   brokerName: string,
 ): Heard {
-  const isPlacedHere = placeOf(heard.placement, brokerName) !== undefined;
+  const isPlacedHere = topicShareOf(heard.placement, brokerName) !== undefined;
   if (own === null) {
     if (!isPlacedHere) return null;
     // A deleted record wins over every version, in gossip too: the current leader may have received the other groups'
@@ -45,7 +45,7 @@ export function heardOf(
   if (heard.deleted) return 'put';
 
   if (heard.version > own.version) {
-    const wasPlacedHere = placeOf(own.placement, brokerName) !== undefined;
+    const wasPlacedHere = topicShareOf(own.placement, brokerName) !== undefined;
     return isPlacedHere || wasPlacedHere ? 'put' : null;
   }
   return heard.version === own.version && !sameRecord(heard, own) ? 'conflict' : null;

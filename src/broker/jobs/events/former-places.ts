@@ -42,7 +42,7 @@ export interface FormerPlace {
 
 /**
  * The ids that an entry must repeat if it delivers the jobs of this read to the group. Jobs that were stored after the
- * last place at which the log can be trimmed need none: no trim can separate them from their delivery.
+ * last trim point of the log need none: no trim can separate them from their delivery.
  */
 export function takenIdsOf(segments: Segments, group: string, queueId: number, read: ReadResult): TakenIds[] {
   const { batches, raw: bytes, headroomBytes, nextOffset } = read;

@@ -1,7 +1,7 @@
 /**
  * Finds the entries with results or progress in a range of the log, without reading the other entries. Apply lists them
- * in the key index, under one hash for each *stretch*: 1 MiB of the log (`state.ts`). The packing of results and the
- * copying of progress read these lists in the background.
+ * in the key index, under one hash for each *stretch*: 1 MiB of the log (`state.ts`). The preservation of results and
+ * the copying of progress read these lists in the background.
  */
 import { positionsWithKey } from '../../storage/search/key-positions.ts';
 import type { ReaderParts } from './kept-reader.ts';

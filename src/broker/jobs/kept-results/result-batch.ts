@@ -1,5 +1,5 @@
 /**
- * The format of packed results (`service.ts`). Each is a message in a hidden topic. Its key names the job, but lacks
+ * The format of preserved results (`service.ts`). Each is a message in a hidden topic. Its key names the job, but lacks
  * the last digit of the id: the *shared key*. The parts of a flow have consecutive ids, so one search of the index
  * serves 16 of them. The body has the position of the note, that digit, and the JSON.
  */
@@ -52,7 +52,7 @@ export function* batchesOf(results: readonly KeptResult[], bornTimeMs: number): 
   }
 }
 
-/** Finds the result of a job in one batch of packed results. */
+/** Finds the result of a job in one batch of preserved results. */
 export class ResultBatch {
   readonly #bytes: Uint8Array;
   readonly #reader: BatchReader;

@@ -15,11 +15,11 @@ import type { DiskGuard } from '../../storage/retention/disk-guard.ts';
 import { DISK_THRESHOLDS } from '../../storage/retention/disk-thresholds.ts';
 import type { ReaderParts } from './kept-reader.ts';
 import { batchesOf } from './result-batch.ts';
-import type { Unpacked } from './state.ts';
-import { type Round, UnpackedReader } from './unpacked-reader.ts';
+import type { Unpreserved } from './state.ts';
+import { type Round, UnpreservedReader } from './unpreserved-reader.ts';
 
 const RETRY_MS = 1_000;
-/** packNow() waits for WAIT_MS, which is below the timeout of a client, and checks the state every LOOK_MS. */
+/** preserveNow() waits for WAIT_MS, which is below the timeout of a client, and checks the state every LOOK_MS. */
 const WAIT_MS = 8_000;
 const LOOK_MS = 5;
 /** After so many failures in a row, trims stop waiting: a note that cannot be repaired must not pin the log. */
@@ -44,23 +44,23 @@ interface Parts extends ReaderParts {
  * So:
  *
  *  1. Apply counts the results of each segment, and lists their entries in the key index (`state.ts`).
- *  2. When the segment is closed, the leader *packs* them: it sends them to a hidden topic, and moves a cursor. A new
- *     leader goes on from the cursor, and may pack one round twice. Large results have their own topic, so that they
- *     cannot displace the others.
+ *  2. When the segment is closed, the leader *preserves* them: it sends them to a hidden topic, and moves a cursor. A
+ *     new leader goes on from the cursor, and may preserve one round twice. Large results have their own topic, so that
+ *     they cannot displace the others.
  *  3. An extended retention keeps these topics, within a quota. Apply counts the results that go before their time.
- *  4. Readers try the notes that are not packed, and then the topics (`kept-reader.ts`).
+ *  4. Readers try the notes that are not preserved, and then the topics (`kept-reader.ts`).
  *
- * Results yield to messages: packing stops before sends are refused, and only trims that can wait for the archive wait
- * for it.
+ * Results yield to messages: preservation stops before sends are refused, and only trims that can wait for the archive
+ * wait for it.
  */
-export class ResultPacker implements Deadline, Lifecycle {
+export class ResultPreserver implements Deadline, Lifecycle {
   readonly #parts: Parts;
   readonly #context: BrokerContext;
-  readonly #unpacked: UnpackedReader;
-  /** A segment is being packed, or waits for its next try. */
+  readonly #unpreserved: UnpreservedReader;
+  /** A segment is being preserved, or waits for its next try. */
   #isBusy = false;
   #failures = 0;
-  /** Set by packNow(): the results before this position do not wait for the end of their segment. */
+  /** Set by preserveNow(): the results before this position do not wait for the end of their segment. */
   #urgentTo = 0;
   dueMs = 0;
   slot = -1;
@@ -68,7 +68,7 @@ export class ResultPacker implements Deadline, Lifecycle {
   constructor(parts: Parts) {
     this.#parts = parts;
     this.#context = parts.context;
-    this.#unpacked = new UnpackedReader(parts);
+    this.#unpreserved = new UnpreservedReader(parts);
     const { leadership, metrics, state } = parts.context;
     state.keptResults.onLost = (results, lost) => {
       if (leadership.leader) metrics.event('results deleted early', { results, cause: lostResultsText(lost) });
@@ -76,15 +76,15 @@ export class ResultPacker implements Deadline, Lifecycle {
   }
 
   /**
-   * The position of the oldest unpacked result. Retention does not trim beyond it, if the trim can wait. Infinity if
-   * packing has no room or keeps failing: a trim must never wait for packing that needs the trim's space.
+   * The position of the oldest unpreserved result. Retention does not trim beyond it, if the trim can wait. Infinity if
+   * preservation has no room or keeps failing: a trim must never wait for copies that need the trim's space.
    */
   neededFrom(): number {
-    const canPack = this.#hasRoom && this.#failures < MAX_FAILURES;
-    return (canPack ? this.#context.state.keptResults.unpacked[0]?.from : undefined) ?? Number.POSITIVE_INFINITY;
+    const canPreserve = this.#hasRoom && this.#failures < MAX_FAILURES;
+    return (canPreserve ? this.#context.state.keptResults.unpreserved[0]?.from : undefined) ?? Number.POSITIVE_INFINITY;
   }
 
-  /** The quota of all results. The state learns the default only with the first packing. */
+  /** The quota of all results. The state learns the default only when the first results are preserved. */
   get quotaBytes(): number {
     const { retentions, topics } = this.#context.state;
     const isDecided = retentions.has(RESULTS_TOPIC) || topics.hidden().length > 0;
@@ -97,11 +97,11 @@ export class ResultPacker implements Deadline, Lifecycle {
   }
 
   /**
-   * Resolves when all results that are applied now are packed, so that no trim can lose them. The removal of a finished
-   * job calls it for its tombstone.
+   * Resolves when all results that are applied now are preserved, so that no trim can lose them. The removal of a
+   * finished job calls it for its tombstone.
    * @throws LedgerError DISK_FULL, BUSY, or that of a lost leadership
    */
-  async packNow(): Promise<void> {
+  async preserveNow(): Promise<void> {
     const { clock, leadership, state } = this.#context;
     const { endPosition, keptResults } = state;
     const { lost } = keptResults;
@@ -110,7 +110,7 @@ export class ResultPacker implements Deadline, Lifecycle {
     this.afterApply();
 
     while (keptResults.lost === lost && clock.monotonicMs() < untilMs) {
-      if (keptResults.unpacked.every(({ from }) => from >= endPosition)) return;
+      if (keptResults.unpreserved.every(({ from }) => from >= endPosition)) return;
       if (!leadership.ready) throw refusalError(this.#context, leadership.refusal() ?? 'NOT_READY', ANY_REQUEST);
       if (!this.#hasRoom) {
         const cause = `the disks of broker group ${state.brokerName} are too full to store a lasting change of results`;
@@ -126,18 +126,18 @@ export class ResultPacker implements Deadline, Lifecycle {
     if (this.#isBusy || !leadership.ready) return;
 
     const [topic] = state.topics.hidden();
-    const oldest = state.keptResults.unpacked.find(this.#isDue);
-    // If `retentionBytes` was lowered, the quota must follow now, and not with the next packing. Otherwise the packed
-    // results would keep the log above that limit.
+    const oldest = state.keptResults.unpreserved.find(this.#isDue);
+    // If `retentionBytes` was lowered, the quota must follow now, and not with the next preservation. Otherwise the
+    // preserved results would keep the log above that limit.
     if (
       topic !== undefined &&
       state.retentions.defaultResultBytes > (1 + QUOTA_TOLERANCE) * this.#parts.disks.defaultQuotaBytes
     )
       this.#run(this.#lowerQuota(topic.name as ResultsTopic), state.startPosition());
-    else if (oldest !== undefined) this.#run(this.#pack(oldest, leadership.signal), oldest.from);
+    else if (oldest !== undefined) this.#run(this.#preserve(oldest, leadership.signal), oldest.from);
   }
 
-  readonly #isDue = ({ from, to }: Unpacked): boolean =>
+  readonly #isDue = ({ from, to }: Unpreserved): boolean =>
     to <= (this.#context.state.segments.bases.at(-1) ?? 0) || from < this.#urgentTo;
 
   #run(work: Promise<boolean>, position: number): void {
@@ -162,13 +162,13 @@ export class ResultPacker implements Deadline, Lifecycle {
     this.#failures = 0;
   }
 
-  /** @returns false if packing has to wait for room on the disks, or the leadership has ended */
-  async #pack(unpacked: Readonly<Unpacked>, signal: AbortSignal): Promise<boolean> {
+  /** @returns false if preservation has to wait for room on the disks, or the leadership has ended */
+  async #preserve(unpreserved: Readonly<Unpreserved>, signal: AbortSignal): Promise<boolean> {
     const { smallestBytes } = this.#parts.disks;
     if (smallestBytes === null || !this.#hasRoom) return false;
-    const topic = await this.#open(unpacked.topic);
+    const topic = await this.#open(unpreserved.topic);
 
-    for await (const round of this.#unpacked.rounds(unpacked, signal)) {
+    for await (const round of this.#unpreserved.rounds(unpreserved, signal)) {
       if (signal.aborted || !this.#hasRoom) return false;
       await this.#send(topic, round);
       this.#failures = 0;

@@ -24,8 +24,8 @@ export const topicFor = (json: string): ResultsTopic =>
   Buffer.byteLength(json) > MAX_SMALL_BYTES ? LARGE_RESULTS_TOPIC : RESULTS_TOPIC;
 
 /**
- * Packing must find the entries with results without reading the whole log. So the log is divided into *stretches* of
- * this size, and apply puts each such entry into the index of message keys, under a made-up key for its stretch
+ * Preservation must find the entries with results without reading the whole log. So the log is divided into *stretches*
+ * of this size, and apply puts each such entry into the index of message keys, under a made-up key for its stretch
  * (listHash()). A search for that key gives the *list* of these entries (`entry-lists.ts`).
  */
 export const STRETCH_BYTES: number = 1024 * 1024;
@@ -40,7 +40,7 @@ export const listHash = (list: EntryList, position: number): number =>
   keyHash(`${list} ${Math.floor(position / STRETCH_BYTES)}`);
 
 /** The results of one segment that their topic does not have yet. Their entries begin within [from, to). */
-export interface Unpacked {
+export interface Unpreserved {
   readonly topic: ResultsTopic;
   /** Log time of the segment's first such result. */
   readonly sinceMs: number;
@@ -59,7 +59,7 @@ interface Tables extends StateContext {
 type Packed = readonly [
   defaultBytes: number,
   skippedTo: number,
-  unpacked: readonly (readonly [topic: ResultsTopic, sinceMs: number, from: number, to: number, count: number])[],
+  unpreserved: readonly (readonly [topic: ResultsTopic, sinceMs: number, from: number, to: number, count: number])[],
   lost:
     | readonly [total: number, logTimeMs: number, cause: LostResults['cause'], retentionMs: number, maxBytes: number]
     | null,
@@ -68,9 +68,9 @@ type Packed = readonly [
 ];
 
 /**
- * The replicated state of packing (`service.ts`): which results still have to be packed, how many were deleted before
- * their time, and which job queues have had all their results erased. The packed results are messages, which retention
- * accounts for, so they need no rows here.
+ * The replicated state of preservation (`service.ts`): which results still have to be preserved, how many were deleted
+ * before their time, and which job queues have had all their results erased. The preserved results are messages, which
+ * retention accounts for, so they need no rows here.
  */
 export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_RESULT_COMMANDS> {
   readonly name = 'keptResults';
@@ -78,9 +78,9 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
   /** Called during apply. Not part of the state. */
   onLost: ((count: number, lost: LostResults) => void) | null = null;
   readonly #tables: Tables;
-  /** One row for each segment and hidden topic. It goes when its results are packed, or the segment is trimmed. */
-  #unpacked: Unpacked[] = [];
-  /** One past the position of the last result that was written while packing was off. */
+  /** One row for each segment and hidden topic. It goes when its results are preserved, or the segment is trimmed. */
+  #unpreserved: Unpreserved[] = [];
+  /** One past the position of the last result that was written while preservation was off. */
   #skippedTo = 0;
   /** The number of all results that were deleted early, and the circumstances of the last such loss. */
   #lost: LostResults | null = null;
@@ -95,8 +95,8 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
   }
 
   /** In the order of their segments. */
-  get unpacked(): readonly Readonly<Unpacked>[] {
-    return this.#unpacked;
+  get unpreserved(): readonly Readonly<Unpreserved>[] {
+    return this.#unpreserved;
   }
 
   get lost(): LostResults | null {
@@ -108,18 +108,18 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
   }
 
   /**
-   * The log time from which a reader of a result must search the notes in the log, before it tries the packed results.
-   * The notes before this time can wait until both have found nothing: if the job has a packed result, none of those
-   * notes is newer than that result.
+   * The log time from which a reader of a result must search the notes in the log, before it tries the preserved
+   * results. The notes before this time can wait until both have found nothing: if the job has a preserved result, none
+   * of those notes is newer than that result.
    */
-  get unpackedSinceMs(): number {
+  get unpreservedSinceMs(): number {
     const { segments, topics } = this.#tables;
     if (topics.hidden().length === 0 || this.#skippedTo > segments.startPosition) return 0;
-    return this.#unpacked[0]?.sinceMs ?? Number.MAX_SAFE_INTEGER;
+    return this.#unpreserved[0]?.sinceMs ?? Number.MAX_SAFE_INTEGER;
   }
 
   /**
-   * An operator turns packing off with a quota of one byte. A short retention time for results cannot mean that,
+   * An operator turns preservation off with a quota of one byte. A short retention time for results cannot mean that,
    * because the log may be trimmed long before its own retention time is over.
    */
   get #isOn(): boolean {
@@ -130,25 +130,25 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
   /**
    * Called when an entry with results is applied.
    * @param accepted the JSON of each result whose receipt was valid
-   * @param hasRefused the entry has further results, which must never be packed
+   * @param hasRefused the entry has further results, which must never be preserved
    */
   add(accepted: readonly string[], hasRefused: boolean, entry: AppliedEntry): void {
     if (this.#tables.featureLevel < LevelOf.keptResults || accepted.length === 0) return;
-    if (this.#isOn) this.#listForPacking(accepted, hasRefused, entry);
+    if (this.#isOn) this.#listForPreserving(accepted, hasRefused, entry);
     else this.#skippedTo = entry.position + 1;
   }
 
   /**
-   * Like add(), but while older results are packed or wait for that, tombstones are listed even if packing is off. If
-   * packing were switched on again before the next trim, those results would stay and reappear.
+   * Like add(), but while older results are preserved or wait for that, tombstones are listed even if preservation is
+   * off. If preservation were switched on again before the next trim, those results would stay and reappear.
    */
   addTombstones(tombstones: readonly string[], entry: AppliedEntry): void {
-    const hasPacked = this.#tables.topics.hidden().some(({ queues }) => (queues[0]?.messageCount ?? 0) > 0);
-    if (hasPacked || this.#unpacked.length > 0) this.#listForPacking(tombstones, false, entry);
+    const hasPreserved = this.#tables.topics.hidden().some(({ queues }) => (queues[0]?.messageCount ?? 0) > 0);
+    if (hasPreserved || this.#unpreserved.length > 0) this.#listForPreserving(tombstones, false, entry);
     else this.add(tombstones, false, entry);
   }
 
-  #listForPacking(accepted: readonly string[], hasRefused: boolean, { position, logTimeMs }: AppliedEntry): void {
+  #listForPreserving(accepted: readonly string[], hasRefused: boolean, { position, logTimeMs }: AppliedEntry): void {
     const base = this.#tables.segments.baseOf(position);
     const hashes = hasRefused ? [listHash('refused', position)] : [];
     const topics = accepted.map(topicFor);
@@ -157,9 +157,9 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
       const count = topics.filter((each) => each === topic).length;
       if (count === 0) continue;
       hashes.push(listHash(topic, position));
-      const last = this.#unpacked.findLast((each) => each.topic === topic);
+      const last = this.#unpreserved.findLast((each) => each.topic === topic);
       if (last === undefined || last.from < base)
-        this.#unpacked.push({ topic, sinceMs: logTimeMs, from: position, to: position + 1, count });
+        this.#unpreserved.push({ topic, sinceMs: logTimeMs, from: position, to: position + 1, count });
       else {
         last.to = position + 1;
         last.count += count;
@@ -176,12 +176,12 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
       return resultOf(null);
     }
 
-    const oldest = this.#unpacked.find(({ topic }) => topic === command.topic);
+    const oldest = this.#unpreserved.find(({ topic }) => topic === command.topic);
     if (oldest?.from !== command.from) return refused('FENCED');
     oldest.from = command.to;
     oldest.count -= command.count;
     if (oldest.from >= oldest.to) {
-      this.#unpacked = this.#unpacked.filter((each) => each !== oldest);
+      this.#unpreserved = this.#unpreserved.filter((each) => each !== oldest);
       // Some results were not found, because the leader has lost the start of its log.
       if (oldest.count > 0) this.recordLoss(oldest.count, 'unpacked', logTimeMs);
     }
@@ -200,10 +200,10 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
     this.#erased.delete(id);
   }
 
-  /** The log now begins at `position`. The results before it that were not packed are lost. */
+  /** The log now begins at `position`. The results before it that were not preserved are lost. */
   trimmed(position: number, logTimeMs: number): void {
-    const count = this.#unpacked.reduce((sum, each) => sum + (each.from < position ? each.count : 0), 0);
-    this.#unpacked = this.#unpacked.filter(({ from }) => from >= position);
+    const count = this.#unpreserved.reduce((sum, each) => sum + (each.from < position ? each.count : 0), 0);
+    this.#unpreserved = this.#unpreserved.filter(({ from }) => from >= position);
     this.recordLoss(count, 'unpacked', logTimeMs);
   }
 
@@ -215,7 +215,7 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
   }
 
   clear(): void {
-    this.#unpacked = [];
+    this.#unpreserved = [];
     this.#skippedTo = 0;
     this.#lost = null;
     this.#erased.clear();
@@ -226,7 +226,7 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
     const packed = [
       this.#tables.retentions.defaultResultBytes,
       this.#skippedTo,
-      this.#unpacked.map(({ topic, sinceMs, from, to, count }) => [topic, sinceMs, from, to, count]),
+      this.#unpreserved.map(({ topic, sinceMs, from, to, count }) => [topic, sinceMs, from, to, count]),
       lost && [lost.total, lost.logTimeMs, lost.cause, lost.retentionMs, lost.maxBytes],
     ] satisfies Packed;
     const erased = Array.from(this.#erased, ([topicId, groups]) => [topicId, [...groups]] as const);
@@ -234,11 +234,11 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
   }
 
   unpack(packed: unknown): void {
-    const [defaultBytes, skippedTo, unpacked, lost, erased = []] = packed as Packed;
+    const [defaultBytes, skippedTo, unpreserved, lost, erased = []] = packed as Packed;
     for (const [topicId, groups] of erased) this.#erased.set(topicId, new Map(groups));
     this.#tables.retentions.defaultResultBytes = defaultBytes;
     this.#skippedTo = skippedTo;
-    this.#unpacked = unpacked.map(([topic, sinceMs, from, to, count]) => ({ topic, sinceMs, from, to, count }));
+    this.#unpreserved = unpreserved.map(([topic, sinceMs, from, to, count]) => ({ topic, sinceMs, from, to, count }));
     if (lost === null) return;
     const [total, logTimeMs, cause, retentionMs, maxBytes] = lost;
     this.#lost = { total, logTimeMs, cause, retentionMs, maxBytes };

@@ -14,7 +14,7 @@ import type { BrokerStateMachine } from '../../state/state-machine.ts';
  */
 export function resultsStatus({ keptResults, retentions, topics }: BrokerStateMachine, sinceMs: number): ResultsStatus {
   const { retentionMs, maxBytes } = retentions.ofResults;
-  const { lost, unpacked } = keptResults;
+  const { lost, unpreserved } = keptResults;
   const queues = topics.hidden().flatMap((topic) => topic.queues);
   const isNews =
     lost !== null && lost.logTimeMs >= sinceMs && maxBytes <= lost.maxBytes && retentionMs >= lost.retentionMs;
@@ -22,7 +22,7 @@ export function resultsStatus({ keptResults, retentions, topics }: BrokerStateMa
     retentionMs,
     maxBytes,
     isDefault: !retentions.has(RESULTS_TOPIC),
-    count: sum(queues.map(({ messageCount }) => messageCount)) + sum(unpacked.map(({ count }) => count)),
+    count: sum(queues.map(({ messageCount }) => messageCount)) + sum(unpreserved.map(({ count }) => count)),
     keptBytes: keptResultBytes(topics),
     ...(isNews && { lost }),
   };

@@ -1,5 +1,5 @@
 import { dlqTopicOf } from '../../../protocol/names.ts';
-import type { ListPlace } from '../../../protocol/operations/job-lists.ts';
+import type { SortKey } from '../../../protocol/operations/job-lists.ts';
 import type { Candidate, Scope } from './candidates.ts';
 
 /** The list goes backwards, but the index is read forwards. So letters are read in parts of this size, and reversed. */
@@ -7,12 +7,12 @@ const PER_PART = 64;
 
 /**
  * The source of the list of dead letters (`candidates.ts`): the group's dead letters from the topic, newest first. A
- * *place* is the list's sort key and cursor, here [−time, −offset].
+ * sort key is [−time, −offset].
  *
- * A group has one queue for the dead letters of all its topics. For a letter from another topic only the place is
+ * A group has one queue for the dead letters of all its topics. For a letter from another topic only the sort key is
  * yielded, so that a page that runs out of time can end there.
  */
-export async function* deadJobs(scope: Scope, after: ListPlace): AsyncGenerator<Candidate | Pick<Candidate, 'place'>> {
+export async function* deadJobs(scope: Scope, after: SortKey): AsyncGenerator<Candidate | Pick<Candidate, 'place'>> {
   const { context, locator, group, topic } = scope;
   const queue = context.state.topics.named(dlqTopicOf(group))?.queues[0];
   if (queue === undefined) return;

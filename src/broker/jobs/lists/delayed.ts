@@ -4,19 +4,19 @@
  * Timers are indexed by time only, and a bucket of the wheel is not sorted. So each pass reads the levels and the next
  * buckets, keeps the earliest timers after the cursor, and then reads their topics from the log.
  *
- * A place is [due time, kind of order, …]. Timers with the same due time are ordered by their message ids, because
+ * A sort key is [due time, kind of order, …]. Timers with the same due time are ordered by their message ids, because
  * retention moves timers within the log, and a cursor must survive that. If there are too many of them to read all ids
- * for each page, they are ordered by position. A move only raises positions, so it can repeat such jobs, but never hide
- * one.
+ * for each page, they are ordered by position. A relocation only raises positions, so it can repeat such jobs, but
+ * never hide one.
  */
-import { comparePlaces, type ListPlace } from '../../../protocol/operations/job-lists.ts';
+import { compareSortKeys, type SortKey } from '../../../protocol/operations/job-lists.ts';
 import { BUCKET_MS, bucketOf } from '../../sending/delay/state/timer-wheel.ts';
 import { type TimerUnit, timersIn } from '../../sending/delay/timer-walk.ts';
 import { WaitingReferences } from '../../sending/delay/waiting-references.ts';
 import { type DeliveryReference, WHOLE_BATCH } from '../../sending/references/state/delivery.ts';
 import { type Candidate, Earliest, type Scope } from './candidates.ts';
 
-/** The second number of a place. `passed` lies behind all timers with that due time. */
+/** The second number of a sort key. `passed` lies behind all timers with that due time. */
 const Order = { byId: 0, byPosition: 1, passed: 2 } as const;
 const MAX_ORDERED_BY_ID = 1_024;
 /** More than MAX_ORDERED_BY_ID, so that every pass makes progress. */
@@ -32,22 +32,20 @@ interface Timer {
   readonly level: number;
 }
 
-/** Timers in the order of their places, with the kind of order of each. */
-interface Part {
+/** Timers in the order of their sort keys, with the kind of order of each. */
+interface TimerPage {
   readonly timers: (Timer & { readonly order: number })[];
-  /** No later timer lies at or before this place. */
-  end: ListPlace;
+  /** No later timer lies at or before this sort key. */
+  end: SortKey;
 }
 
 /** The source of the list (`candidates.ts`): the topic's delayed jobs, the one that is due first at the top. */
-export async function* delayedJobs(
-  scope: Scope,
-  after: ListPlace,
-): AsyncGenerator<Candidate | Pick<Candidate, 'place'>> {
+export async function* delayedJobs(scope: Scope, after: SortKey): AsyncGenerator<Candidate | Pick<Candidate, 'place'>> {
   for (let from = after; ;) {
     const { items, hasMore } = (await earliestTimers(scope, from)).take();
     for (const part of partsOf(items, hasMore, from)) {
-      for await (const candidate of jobsOf(scope, part)) if (comparePlaces(candidate.place, after) > 0) yield candidate;
+      for await (const candidate of jobsOf(scope, part))
+        if (compareSortKeys(candidate.place, after) > 0) yield candidate;
       from = part.end;
       yield { place: from };
     }
@@ -55,7 +53,7 @@ export async function* delayedJobs(
   }
 }
 
-/** The lowest log position that is wanted among the timers that are due at the very time of a place. */
+/** The lowest log position that is wanted among the timers that are due at the very time of a sort key. */
 function firstPositionOf(order: number, rest: readonly number[]): number {
   if (order === Order.byId) return 0;
   if (order === Order.byPosition) return rest[0] ?? 0;
@@ -63,12 +61,12 @@ function firstPositionOf(order: number, rest: readonly number[]): number {
 }
 
 /**
- * The first PER_PASS timers of all topics after a place. It reads the delay levels before the wheel: a timer that is
+ * The first PER_PASS timers of all topics after a sort key. It reads the delay levels before the wheel: a timer that is
  * moved meanwhile goes to the end of a bucket, where it is still found.
  */
 async function earliestTimers(
   { context }: Scope,
-  [fromMs = 0, order = Order.byId, ...rest]: ListPlace,
+  [fromMs = 0, order = Order.byId, ...rest]: SortKey,
 ): Promise<Earliest<Timer>> {
   const { scheduler, state } = context;
   const { levels, wheel } = state.timers;
@@ -106,8 +104,8 @@ async function earliestTimers(
  * Divides sorted timers into parts, and chooses the kind of order for each due time.
  * @param hasMore further timers follow, perhaps with the due time of the last one
  */
-function* partsOf(timers: readonly Timer[], hasMore: boolean, [fromMs, fromOrder]: ListPlace): Generator<Part> {
-  let part: Part = { timers: [], end: [] };
+function* partsOf(timers: readonly Timer[], hasMore: boolean, [fromMs, fromOrder]: SortKey): Generator<TimerPage> {
+  let part: TimerPage = { timers: [], end: [] };
   for (const [dueMs, equals] of Map.groupBy(timers, ({ place }) => place[0])) {
     const last = equals.at(-1) as Timer;
     const isByPosition = equals.length > MAX_ORDERED_BY_ID || (dueMs === fromMs && fromOrder === Order.byPosition);
@@ -123,7 +121,7 @@ function* partsOf(timers: readonly Timer[], hasMore: boolean, [fromMs, fromOrder
 }
 
 /** The topic's messages among the timers. Timers with attempts are the retries of streams. */
-async function* jobsOf({ context, reader, topic }: Scope, { timers }: Part): AsyncGenerator<Candidate> {
+async function* jobsOf({ context, reader, topic }: Scope, { timers }: TimerPage): AsyncGenerator<Candidate> {
   const waiting = new WaitingReferences(context, reader);
   const references = await waiting.of(timers.map(({ unit }) => unit));
   const own = timers
@@ -139,7 +137,7 @@ async function* jobsOf({ context, reader, topic }: Scope, { timers }: Part): Asy
       reference,
     };
   });
-  for (const { place, timeMs, timer, reference } of batches.sort((a, b) => comparePlaces(a.place, b.place))) {
+  for (const { place, timeMs, timer, reference } of batches.sort((a, b) => compareSortKeys(a.place, b.place))) {
     const queue = topic.queues[reference.queueId];
     const first = reference.messageIndex === WHOLE_BATCH ? 0 : reference.messageIndex;
     for (let messageIndex = first; queue !== undefined && messageIndex < first + reference.count; messageIndex++)

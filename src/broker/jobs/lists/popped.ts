@@ -1,5 +1,5 @@
 import type { Task } from '../../../base/task.ts';
-import { comparePlaces, type ListPlace } from '../../../protocol/operations/job-lists.ts';
+import { compareSortKeys, type SortKey } from '../../../protocol/operations/job-lists.ts';
 import { stateOfCheckpoint } from '../job-state.ts';
 import { type Candidate, type Candidates, Earliest, type Scope } from './candidates.ts';
 
@@ -10,7 +10,7 @@ type PoppedState = 'inProgress' | 'retrying';
 
 /**
  * The source of two lists (`candidates.ts`), from the group's checkpoints: jobs in progress by the time of their
- * delivery, or retries by their due time. A place is [time, queue id, offset].
+ * delivery, or retries by their due time. A sort key is [time, queue id, offset].
  */
 export function poppedJobs(state: PoppedState): Candidates {
   return async function* (scope, after) {
@@ -20,7 +20,7 @@ export function poppedJobs(state: PoppedState): Candidates {
       for (const item of items) {
         // A checkpoint that is renewed while the pass pauses moves to the end of its table, where the pass meets it
         // again.
-        if (comparePlaces(item.place, from) > 0) yield item;
+        if (compareSortKeys(item.place, from) > 0) yield item;
         from = item.place;
       }
       if (!hasMore) return;
@@ -31,7 +31,7 @@ export function poppedJobs(state: PoppedState): Candidates {
 function* earliestAfter(
   { context, group, topic }: Scope,
   wanted: PoppedState,
-  after: ListPlace,
+  after: SortKey,
 ): Task<Earliest<Candidate>> {
   const { replica, scheduler, state } = context;
   const earliest = new Earliest<Candidate>(PER_PASS);
@@ -49,7 +49,7 @@ function* earliestAfter(
         const since = wanted === 'inProgress' && timeMs > 0 && { sinceMs: timeMs };
         for (const offset of checkpoint.offsetsLeft()) {
           const place = [timeMs, queue.queueId, offset];
-          if (comparePlaces(place, after) > 0) earliest.add({ place, queue, offset, ...since });
+          if (compareSortKeys(place, after) > 0) earliest.add({ place, queue, offset, ...since });
         }
       }
       if (scheduler.shouldYield(isWanted ? checkpoint.left : 1)) yield;

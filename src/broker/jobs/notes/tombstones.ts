@@ -1,7 +1,7 @@
 /**
  * A result outlasts its job, and the job's row in the table of removed jobs. So the removal of a finished job writes a
- * *tombstone*: a newer result of the job, which is indexed, packed and deleted like any other. Readers take the newest
- * result, and retention deletes the older one first.
+ * *tombstone*: a newer result of the job, which is indexed, preserved and deleted like any other. Readers take the
+ * newest result, and retention deletes the older one first.
  */
 import { RESULTS_TOPIC, type ResultsTopic } from '../../../protocol/names.ts';
 import { MAX_SMALL_BYTES } from '../kept-results/state.ts';
@@ -11,7 +11,7 @@ const MARK = '\0';
 
 /**
  * Small and large results are deleted separately, so each hidden topic with a result of the job needs a tombstone. The
- * size of a tombstone decides into which topic it is packed.
+ * size of a tombstone decides in which topic it is preserved.
  */
 export const tombstoneFor = (kept: ResultsTopic): string =>
   kept === RESULTS_TOPIC ? MARK : MARK.padEnd(MAX_SMALL_BYTES + 1);

@@ -2,22 +2,23 @@
  * # Removal of finished jobs
  *
  * A finished job enters the table of removed jobs as an earlier copy does (`earlier-copies.ts`). That hides its message
- * and the texts of its history. Its result gets a tombstone (`../notes/tombstones.ts`), which is packed at once: on
- * nearly full disks, a trim deletes unpacked results, and the erased one would reappear. The tombstone comes first,
+ * and the texts of its history. Its result gets a tombstone (`../notes/tombstones.ts`), which is preserved at once: on
+ * nearly full disks, a trim deletes unpreserved results, and the erased one would reappear. The tombstone comes first,
  * because a repeated request would not find a removed job again.
  *
- * A removal of many jobs walks the queues by offset, since the journal lacks the ends from before an upgrade. A place is
- * [queue id, next offset, end of the walk in that queue].
+ * A removal of many jobs walks the queues by offset, since the journal lacks the ends from before an upgrade. The
+ * cursor is [queue id, next offset, end of the walk in that queue].
  *
  * A history and a result can outlast the job's message, and only the message has the tag and the keys. So only a
  * removal without a filter reaches such jobs. It begins with one command that hides all results of the job queue. After
- * the queues, it reads the journal, where a place is [`IN_JOURNAL`, end of the walk in log time, place in the journal].
+ * the queues, it reads the journal, where the cursor is [`IN_JOURNAL`, end of the walk in log time, sort key in the
+ * journal].
  */
 
 import { LedgerError } from '../../../protocol/errors.ts';
 import { formatMessageId, parseMessageId } from '../../../protocol/message-id.ts';
 import { RESULTS_TOPICS } from '../../../protocol/names.ts';
-import { comparePlaces, type ListPlace } from '../../../protocol/operations/job-lists.ts';
+import { compareSortKeys, type SortKey } from '../../../protocol/operations/job-lists.ts';
 import type { RequestBody, ResponseBody } from '../../../protocol/operations.ts';
 import { LevelOf } from '../../admin/settings/state/feature-level.ts';
 import type { QueueState, TopicState } from '../../admin/topics/state/topics.ts';
@@ -53,7 +54,7 @@ interface Parts extends EventParts {
   readonly states: JobStates;
   readonly tracer: Tracer;
   copiesOf(group: string): EarlierCopies;
-  packResults(): Promise<void>;
+  preserveResults(): Promise<void>;
 }
 
 /** What one request removes. */
@@ -65,18 +66,18 @@ interface Erasure {
    * By job. The tombstones of one job must share an entry: a repeated request that finds one writes no further ones.
    */
   readonly tombstones: Tombstone[][];
-  /** One of the jobs has a tombstone, perhaps from an earlier request that has failed before it was packed. */
-  needsPacking: boolean;
+  /** One of the jobs has a tombstone, perhaps from an earlier request that has failed before it was preserved. */
+  needsPreserving: boolean;
 }
 
 interface EndedJob extends Candidate {
   readonly offset: number;
 }
 
-/** Some jobs of a walk, and the place at which the walk goes on behind them. */
+/** Some jobs of a walk, and the cursor at which the walk goes on behind them. */
 interface Stretch {
   readonly jobs: readonly EndedJob[];
-  readonly next: ListPlace;
+  readonly next: SortKey;
 }
 
 /** The job has ended for good, and is no dead letter. One whose end is forgotten has most likely finished. */
@@ -144,7 +145,7 @@ export class FinishedRemoval {
       const cause = `broker group ${brokerName} cannot remove finished jobs yet`;
       throw new LedgerError('FEATURE_LEVEL', `${cause}: run \`ledgermq cluster upgrade\``);
     }
-    return { group, topic, places: this.#parts.copiesOf(group), tombstones: [], needsPacking: false };
+    return { group, topic, places: this.#parts.copiesOf(group), tombstones: [], needsPreserving: false };
   }
 
   /** Adds the next jobs to the erasure. It passes at least one stretch, so every request makes progress. */
@@ -153,7 +154,7 @@ export class FinishedRemoval {
     request: RemovalRequest,
     erasure: Erasure,
     endMs: number,
-  ): Promise<{ readonly removed: number; readonly next?: ListPlace }> {
+  ): Promise<{ readonly removed: number; readonly next?: SortKey }> {
     const { context, group, topic } = scope;
     const { clock, scheduler, state } = context;
     const rows = new Rows(scope, this.#parts.states, { ...request, state: 'finished' });
@@ -200,7 +201,7 @@ export class FinishedRemoval {
     const { topic, group } = erasure;
     const json = await notes.newest(topic, group, id, 'result');
     if (json === undefined || json === ERASED_WITH_ALL) return;
-    erasure.needsPacking = true;
+    erasure.needsPreserving = true;
     if (isTombstone(json)) return;
 
     // A job that has run twice may have a small result and a large one.
@@ -211,14 +212,14 @@ export class FinishedRemoval {
     erasure.tombstones.push(tombstones);
   }
 
-  async #erase(session: Session, { group, topic, places, tombstones: all, needsPacking }: Erasure): Promise<void> {
+  async #erase(session: Session, { group, topic, places, tombstones: all, needsPreserving }: Erasure): Promise<void> {
     const { commands, ends } = this.#parts;
     while (all.length > 0) {
       const tombstones = all.splice(0, JOBS_PER_ENTRY).flat();
       await commands.commit({ type: 'resultsErase', group, topicId: topic.id, tombstones });
       for (const [id, json] of tombstones) ends.finished(topic, group, id, json);
     }
-    if (needsPacking) await this.#parts.packResults();
+    if (needsPreserving) await this.#parts.preserveResults();
     await places.remove(askedIn(session));
   }
 }
@@ -240,7 +241,7 @@ async function* stretchesOf(scope: Scope, request: RemovalRequest): AsyncGenerat
 /** The stored jobs that the group has reached. */
 function* passedJobs(
   { context, group, topic }: Scope,
-  [firstQueueId = 0, firstOffset = 0, firstEnd = Number.POSITIVE_INFINITY]: ListPlace,
+  [firstQueueId = 0, firstOffset = 0, firstEnd = Number.POSITIVE_INFINITY]: SortKey,
 ): Generator<Stretch> {
   for (const queue of topic.queues.slice(firstQueueId)) {
     const { gaps, queueId } = queue;
@@ -255,10 +256,10 @@ function* passedJobs(
 /** The jobs that the journal has, and whose messages retention has deleted. Dead letters are left out. */
 async function* deletedJobs(
   { context: { state }, journal, topic }: Scope,
-  [toMs = state.logTimeMs, ...after]: ListPlace,
+  [toMs = state.logTimeMs, ...after]: SortKey,
 ): AsyncGenerator<Stretch> {
   for await (const { facts, upTo } of journal.since(after[0] ?? 0, toMs)) {
-    if (comparePlaces(upTo, after) <= 0) continue;
+    if (compareSortKeys(upTo, after) <= 0) continue;
     const jobs: EndedJob[] = [];
     const blocks = new Map<string, Promise<Facts>>();
 

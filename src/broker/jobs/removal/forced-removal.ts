@@ -16,7 +16,7 @@
  *     are repeated.
  *
  * If a further walk meets none, no job with K has run since the walk before it, and none is left to add more. The
- * client then removes the dead letters. The places of a walk are in its requests, so a new leader continues it.
+ * client then removes the dead letters. The cursors of a walk are in its requests, so a new leader continues it.
  */
 
 import { isUnfinished } from '../../../protocol/operations/jobs.ts';

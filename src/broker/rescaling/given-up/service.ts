@@ -92,10 +92,10 @@ export class GivenUpService implements Deadline, Lifecycle {
   }
 
   /**
-   * Takes this broker group out of the cluster, after the leader of `peer` has said in a `givenUp` note that an
-   * operator has given it up. The last step marks the group as `removed`. The other leaders repeat their notes only
-   * until gossip shows them that mark. If it were written first and this leader then died, no note would make the next
-   * leader complete the other steps.
+   * Takes this broker group out of the cluster, after the leader of `peer` has said in a `givenUp` leader note that an
+   * operator has given it up. The last step marks the group as `removed`. The other leaders repeat their leader notes
+   * only until gossip shows them that mark. If it were written first and this leader then died, no leader note would
+   * make the next leader complete the other steps.
    */
   async #leave(peer: string): Promise<void> {
     const { leadership, metrics, state } = this.#context;

@@ -20,8 +20,8 @@ interface Claim extends Ticket {
   /** A pop has come since the grant. Without workers, turns would only fill the lender's log. */
   isUsed: boolean;
   /**
-   * What is left of the borrower's turn. Each `lend` note takes one beat from it, so the turn does not end while the
-   * lender is down.
+   * What is left of the borrower's turn. Each `lend` leader note takes one beat from it, so the turn does not end while
+   * the lender is down.
    */
   turnMs: number;
 }

@@ -20,7 +20,7 @@ interface Turn {
 
 /**
  * Lends this broker group's share of a job queue's limit to closed broker groups that have due jobs (`state.ts` has the
- * overview). It runs at the leader: it answers `borrow` notes, logs the loans, and repeats each grant every
+ * overview). It runs at the leader: it answers `borrow` leader notes, logs the loans, and repeats each grant every
  * LOAN_BEAT_MS. `jobs/controls/pop-gate.ts` asks it how much of the share is left for the pops here.
  */
 export class Lender implements Deadline, Lifecycle {

@@ -6,7 +6,7 @@ import type { PendingCommands } from '../../requests/proposals/pending-commands.
 
 /** In place of a number of running jobs: the other side must deliver nothing. */
 export const ALL_IN_USE = 2 ** 32;
-/** How often both sides repeat their notes while a loan is wanted or lasts. */
+/** How often both sides repeat their leader notes while a loan is wanted or lasts. */
 export const LOAN_BEAT_MS = 200;
 
 /** How long each side keeps the limit when they take turns. */

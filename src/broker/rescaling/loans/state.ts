@@ -20,7 +20,7 @@
 
 import { openPlaces } from '../../../protocol/open-places.ts';
 import { LevelOf } from '../../admin/settings/state/feature-level.ts';
-import { placeOf } from '../../admin/topics/state/topic-records.ts';
+import { topicShareOf } from '../../admin/topics/state/topic-records.ts';
 import type { TopicState, Topics } from '../../admin/topics/state/topics.ts';
 import { type GroupControls, isUnbounded } from '../../jobs/controls/state/group-controls.ts';
 import type { GroupLimit } from '../../jobs/controls/state/limit-share.ts';
@@ -54,7 +54,7 @@ export function borrows(brokerName: string, { placement }: TopicState, limit: Gr
   if (isUnbounded(limit) && isUnbounded(limit.perKey)) return false;
 
   const owners = openPlaces(placement).slice(0, limit.parts);
-  return owners.length > 0 && placeOf(owners, brokerName) === undefined;
+  return owners.length > 0 && topicShareOf(owners, brokerName) === undefined;
 }
 
 export const loanKey = (topicId: number, group: string): string => `${topicId} ${group}`;
@@ -110,7 +110,7 @@ export class Loans implements StateTable, CommandHandler<typeof LOAN_COMMANDS> {
   #mayLend({ topicId, borrower }: Loan): boolean {
     const topic = this.#tables.topics.withId(topicId);
     if (topic === undefined || lenderOf(topic) !== this.#tables.brokerName) return false;
-    return placeOf(topic.placement, borrower) !== undefined;
+    return topicShareOf(topic.placement, borrower) !== undefined;
   }
 
   #set(loan: Loan, isEnded: boolean): void {

@@ -10,7 +10,7 @@ import { LedgerError } from '../../../protocol/errors.ts';
 import { isGroupName } from '../../../protocol/names.ts';
 import { openPlaces } from '../../../protocol/open-places.ts';
 import { batchCount } from '../../../protocol/record-batch.ts';
-import { placeOf } from '../../admin/topics/state/topic-records.ts';
+import { topicShareOf } from '../../admin/topics/state/topic-records.ts';
 import type { TopicState } from '../../admin/topics/state/topics.ts';
 import type { Lifecycle } from '../../lifecycle.ts';
 import type { Deadline } from '../../requests/deadlines.ts';
@@ -81,7 +81,7 @@ export class FormerHomes implements Lifecycle, Deadline {
 
   /** A former home that has left the topic's placement has taken its keys with it, and cannot be asked. */
   #isAsked(topic: TopicState, peer: string): boolean {
-    return placeOf(topic.placement, peer) !== undefined;
+    return topicShareOf(topic.placement, peer) !== undefined;
   }
 
   /**

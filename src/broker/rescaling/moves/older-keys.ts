@@ -8,7 +8,7 @@ import type { BrokerContext } from '../../context.ts';
 const PAUSE_MS = 5_000;
 
 /**
- * What the leader has noted about one topic. It is made at the first question, and again when the topic's version
+ * What the leader has recorded about one topic. It is made at the first question, and again when the topic's version
  * changes.
  */
 interface Watch {
@@ -26,9 +26,9 @@ interface Watch {
  * Tells when an open broker group has no deduplication key left that a change of the topic has assigned to another
  * group.
  *
- * The state has only the digests of keys, so it cannot tell which keys those are. Instead, the leader notes the time at
- * which the last of its present keys ends, and waits for all keys that end no later. A new leader begins again, so the
- * other groups only ask for longer.
+ * The state has only the digests of keys, so it cannot tell which keys those are. Instead, the leader records the time
+ * at which the last of its present keys ends, and waits for all keys that end no later. A new leader begins again, so
+ * the other groups only ask for longer.
  */
 export class OlderKeys {
   readonly #context: BrokerContext;

@@ -21,7 +21,7 @@ import { proposeGuarded } from '../../sending/produce/state/guards.ts';
 import type { PlainCommand } from '../../state/commands.ts';
 import type { Reader } from '../../streams/pull/reader.ts';
 import { KeyQueues, placingKeyOf } from './key-queues.ts';
-import { Packer } from './packer.ts';
+import { ParcelLoader } from './parcel-loader.ts';
 import { countUnfinished, isClosedIn } from './remains.ts';
 import { isMovedJob } from './state/moved-batch.ts';
 import { Walks } from './walks.ts';
@@ -66,9 +66,9 @@ type Walked = Omit<ResponseBody<'moveJobsOut'>, 'parcel'>;
  *     record that closes A and opens B. In an armed topic, that record starts a *hold* (`state/key-moves.ts`). If J
  *     became due now, A would postpone it (`held-timers.ts`), because it would run beside the newer jobs of `user-7` in
  *     B.
- *  3. Pack. The command sends `moveJobsOut` to A. Its leader *walks* over its timers, sorts them by due time
- *     (`walks.ts`), and reads their jobs (`packer.ts`). The entry `parcelPack` ends J's timer, and keeps J in A's state
- *     as *parcel* 1. The answer has that parcel.
+ *  3. Load. The command sends `moveJobsOut` to A. Its leader *walks* over its timers, sorts them by due time
+ *     (`walks.ts`), and reads their jobs (`parcel-loader.ts`). The entry `parcelPack` ends J's timer, and keeps J in
+ *     A's state as *parcel* 1. The answer has that parcel.
  *  4. Store. The command sends the parcel to B, with `moveJobsIn`. B logs `parcelAnnounce` with J's id, and then J as a
  *     batch that is due at 13:00 (`state/moved-batch.ts`). Apply stores a moved job only while its id is announced and
  *     not stored yet.
@@ -135,7 +135,7 @@ export class MoveService {
 
     let walked: Walked = { left: 0 };
     if (pack !== undefined) {
-      walked = parcels.has(topic.id) ? { left: 0, next: pack.cursor } : await this.#pack(topic, pack);
+      walked = parcels.has(topic.id) ? { left: 0, next: pack.cursor } : await this.#loadParcel(topic, pack);
     }
 
     const parcel = parcels.get(topic.id);
@@ -147,7 +147,7 @@ export class MoveService {
     return withBytes<ResponseBody<'moveJobsOut'>>(body, batches);
   }
 
-  async #pack(topic: TopicState, request: PackRequest): Promise<Walked> {
+  async #loadParcel(topic: TopicState, request: PackRequest): Promise<Walked> {
     const { commands, context } = this.#parts;
     const { to, above, purpose } = request;
     if (purpose !== 'keys') this.#checkIs('closed', topic);
@@ -157,16 +157,16 @@ export class MoveService {
     else if (to === context.state.brokerName) return { left: 0 };
 
     const asOf = context.state.appliedIndex;
-    const packer = new Packer(context, this.#waiting, topic, request);
+    const loader = new ParcelLoader(context, this.#waiting, topic, request);
     const walk = this.#walks.resume(topic.id, request);
-    let hasMore = await packer.fill(walk);
+    let hasMore = await loader.fill(walk);
 
     // Each postponed successor keeps the hold from ending, and under steady traffic there would always be a new one. So
     // the delay levels pause for a moment.
-    const released = packer.isRelease ? hold : undefined;
+    const released = loader.isRelease ? hold : undefined;
     if (released !== undefined && !hasMore) released.pausedUntilMs = context.replica.logTimeMs() + SETTLE_MS;
 
-    const { jobs, references } = packer;
+    const { jobs, references } = loader;
     if (jobs.length > 0) {
       this.#checkSpace();
       await commands.commit({ type: 'parcelPack', topicId: topic.id, to, above, jobs }, references);
@@ -231,7 +231,7 @@ export class MoveService {
    * Proposes the jobs of a parcel. A job with an ordering key goes to the present queue of that key. Other jobs keep
    * the number of their queue, which may be their priority.
    *
-   * If the topic has changed again since the parcel was packed, the key may belong to a third broker group. The job is
+   * If the topic has changed again since the parcel was loaded, the key may belong to a third broker group. The job is
    * then stored under a hold, so that it waits for a further parcel. The same applies while the topic is sealed,
    * because its next record may enter the log before the job.
    */
@@ -267,7 +267,7 @@ export class MoveService {
   }
 
   /**
-   * The command asks the receiver this before it has the next parcel packed. The jobs of a packed parcel have no timer
+   * The command asks the receiver this before it has the next parcel loaded. The jobs of a loaded parcel have no timer
    * anywhere, so the receiver must take them even if one of these conditions has failed since.
    */
   #checkTakesParcel(topic: TopicState): void {

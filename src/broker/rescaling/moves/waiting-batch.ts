@@ -17,8 +17,8 @@ import { hasMoveMark, isMovedJob } from './state/moved-batch.ts';
 const READ_BYTES = 512 * 1024;
 
 /**
- * The delayed messages of one timer, as the log has them. It tells the hold (`held-timers.ts`) and the packing of
- * parcels (`packer.ts`) which of these messages belong in another queue since their topic has changed.
+ * The delayed messages of one timer, as the log has them. It tells the hold (`held-timers.ts`) and the loading of
+ * parcels (`parcel-loader.ts`) which of these messages belong in another queue since their topic has changed.
  */
 export class WaitingBatch {
   readonly reference: DeliveryReference;

@@ -6,7 +6,7 @@
  * until it has passed the seal. Each key keeps its order, and only the keys with unfinished jobs before the seal wait.
  *
  * The leader that has the waiting job switches first. It then reads the keys, and tells the other leaders which are
- * unfinished (`waits.ts`). They switch when they get that note.
+ * unfinished (`waits.ts`). They switch when they get that leader note.
  */
 
 import type { TopicState } from '../../admin/topics/state/topics.ts';

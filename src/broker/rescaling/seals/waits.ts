@@ -4,7 +4,7 @@ import type { GroupHeartbeatRequest } from '../../../protocol/operations/groups.
 import type { HandoverWait } from '../../../protocol/operations/seals.ts';
 import type { RequestBody } from '../../../protocol/operations.ts';
 import type { LeaderNote, LeaderNotePort } from '../../../routing/leader-notes.ts';
-import { placeOf } from '../../admin/topics/state/topic-records.ts';
+import { topicShareOf } from '../../admin/topics/state/topic-records.ts';
 import type { TopicState } from '../../admin/topics/state/topics.ts';
 import type { BrokerContext } from '../../context.ts';
 import { keyRatesUsedForMs } from '../../jobs/controls/key-rate-use.ts';
@@ -26,11 +26,11 @@ const CHECK_MS = 200;
 const KEY_SEARCH_MS = 1_000;
 /**
  * The longest pause before a leader repeats that it has finished. It can be long, because the broker group that
- * finishes last tells the others at once. A repetition only makes up for a lost note or a new leader.
+ * finishes last tells the others at once. A repetition only makes up for a lost leader note or a new leader.
  */
 const MAX_REPEAT_MS = 10_000;
 /**
- * Notes to other leaders in one check. A larger burst could displace gossip's pings in the receiver's socket buffer.
+ * The most leader notes in one check. A larger burst could displace gossip's pings in the receiver's socket buffer.
  */
 const MAX_NOTES_PER_CHECK = 100;
 
@@ -233,7 +233,7 @@ export class SealWaits implements Deadline, Lifecycle {
    */
   #awaitedPeers({ placement }: TopicState, seal: Seal, group: string): string[] {
     const { tokens } = this.#waitOf(seal, group);
-    return seal.peers.filter((peer) => !tokens.has(peer) && placeOf(placement, peer) !== undefined);
+    return seal.peers.filter((peer) => !tokens.has(peer) && topicShareOf(placement, peer) !== undefined);
   }
 
   #waitOf(seal: Seal, group: string): Wait {
@@ -291,7 +291,7 @@ export class SealWaits implements Deadline, Lifecycle {
     });
   }
 
-  /** Notes that a member needs no order, if its heartbeat says so (see #checkUnordered()). */
+  /** Records that a member needs no order, if its heartbeat says so (see #checkUnordered()). */
   heartbeat({ group, member, isUnordered }: GroupHeartbeatRequest): void {
     const found = isUnordered === true ? this.#context.state.groups.named(group)?.members.get(member) : undefined;
     if (found !== undefined) this.#unordered.add(found);

@@ -47,7 +47,7 @@ interface QueuedSends {
 }
 
 /** One batch of a send. */
-interface Part {
+interface SentBatch {
   /** Its position in the request. */
   readonly at: number;
   readonly topic: TopicState;
@@ -116,7 +116,7 @@ export class UniqueSends {
   }
 
   /** Whether this broker group must read its log for a part. */
-  #mustLookUp(kind: Kind, part: Part): boolean {
+  #mustLookUp(kind: Kind, part: SentBatch): boolean {
     const jobs = kind === 'sendReplacing' ? this.#replacedBy(part) : this.#claimsOf(part);
     return jobs.length > 0;
   }
@@ -178,7 +178,7 @@ export class UniqueSends {
   }
 
   /** Leaves out the parts that the produce service is going to refuse. */
-  #partsOf(session: Session, { request, raw }: Send): Part[] | ErrorCode {
+  #partsOf(session: Session, { request, raw }: Send): SentBatch[] | ErrorCode {
     const { access, leadership, limits, state } = this.#context;
     const refusal = leadership.refusal();
     if (refusal !== null || request.parts.length > limits.maxPartsPerSend) return refusal ?? [];
@@ -193,7 +193,7 @@ export class UniqueSends {
     });
   }
 
-  #claimsOf({ topic, batch }: Part): Claim[] {
+  #claimsOf({ topic, batch }: SentBatch): Claim[] {
     const { replica, state } = this.#context;
     const claims: Claim[] = [];
     for (let i = 0; i < Math.min(batchCount(batch, 0), MAX_DEDUP_BATCH_MESSAGES); i++) {
@@ -205,11 +205,11 @@ export class UniqueSends {
     return claims;
   }
 
-  #replacedBy({ topic, batch }: Part): ReplacedJob[] {
+  #replacedBy({ topic, batch }: SentBatch): ReplacedJob[] {
     return possibleRetries(this.#context, topic, batch);
   }
 
-  async #prepareReplacement(part: Part): Promise<void> {
+  async #prepareReplacement(part: SentBatch): Promise<void> {
     await this.#homes.checkReplaceable(part.topic, part.batch);
 
     for (const [group, jobs] of Map.groupBy(this.#replacedBy(part), (job) => job.group)) {
@@ -220,12 +220,12 @@ export class UniqueSends {
   }
 
   /** Does the lookups of a send, logs what they have found, and proposes the send directly behind those commands. */
-  async #lookUpAndPropose(session: Session, send: Send, parts: readonly Part[]): Promise<void> {
+  async #lookUpAndPropose(session: Session, send: Send, parts: readonly SentBatch[]): Promise<void> {
     const { moves } = this.#context.state;
     const keys: TakenKey[] = [];
     const holders: Duplicate[] = [];
     const refused = new Map<number, LedgerError>();
-    const lookUp = async (part: Part): Promise<void> => {
+    const lookUp = async (part: SentBatch): Promise<void> => {
       const { at, topic, batch } = part;
       try {
         if (send.kind === 'sendReplacing') await this.#prepareReplacement(part);

@@ -20,8 +20,8 @@ export type ReadOffsets = Map<QueueState, number>;
 
 /**
  * Walks over the timers of all levels and buckets, each in the order of the log. The move of a job queue finds its
- * delayed messages in this way (rescaling/moves). Retention moves a timer only to the end of its bucket, so the walk
- * misses none.
+ * delayed messages in this way (rescaling/moves). Retention relocates a timer only to the end of its bucket, so the
+ * walk misses none.
  * @param offsets are advanced, so a further call with them finds only the timers that this one has not yielded
  * @throws LedgerError REPAIRING, OFFSET_OUT_OF_RANGE
  */

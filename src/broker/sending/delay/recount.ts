@@ -42,7 +42,7 @@ export async function recount(
   return true;
 }
 
-/** The timers that wait now. Later deliveries and moves do not change the result. */
+/** The timers that wait now. Later deliveries and relocations do not change the result. */
 function timerRanges({ endPosition, relocated, timers: { levels, wheel } }: BrokerStateMachine): TimerRange[] {
   const ranges: TimerRange[] = [];
   for (let level = 1; level <= levels.count; level++) {
@@ -55,9 +55,9 @@ function timerRanges({ endPosition, relocated, timers: { levels, wheel } }: Brok
   for (const bucket of wheel.buckets()) {
     if (wheel.pendingIn(bucket) === 0) continue;
     const queue = wheel.known(bucket) as QueueState;
-    const movedPosition = wheel.movedPositionOf(bucket);
+    const relocatedPosition = wheel.relocatedPositionOf(bucket);
     const waited = (dueMs: number, position: number): boolean =>
-      position > movedPosition &&
+      position > relocatedPosition &&
       position < endPosition &&
       isAfter(dueMs, position, cursor) &&
       !relocated.isMoved(position);

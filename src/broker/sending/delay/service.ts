@@ -106,7 +106,7 @@ export class DelayService {
       const dueMs = dueOf(flag, delay, logTimeMs);
       // A batch behind a `timerHold` has a timer for the next ms.
       const timerMs = Math.max(dueMs, logTimeMs + 1);
-      if (wheel.isMoved(timerMs, position)) return null;
+      if (wheel.isRelocated(timerMs, position)) return null;
       if (wheel.isPending(timerMs, position))
         return (await hasUnitAt(wheel.known(bucketOf(timerMs)), position))
           ? { level: 0, dueMs: timerMs, timerPosition: position }
@@ -208,7 +208,7 @@ export class DelayService {
       );
       if (typeof found === 'string') throw refusalError(this.#context, found, { messageId: id });
       const error = await this.#cancelAt(found, topic, { ...asked, note: [found.stored, found.messageIndex], redo });
-      // The message was moved within the log after the search, so the command missed it: searches again.
+      // The message was relocated after the search, so the command missed it: searches again.
       if (relocated.changes !== changes && this.#hasMissed([found.stored, found.messageIndex], error)) continue;
       if (error === null) return;
       checkNotInParcel(this.#context.state, topic, { high, low });
@@ -243,7 +243,7 @@ export class DelayService {
       const error = await new Promise<ErrorCode | null>((done) =>
         this.#commands.propose(command, done, [found.reference], asked),
       );
-      // As in cancel(), the message may have been moved within the log after the search.
+      // As in cancel(), the message may have been relocated after the search.
       if (error === 'ALREADY_DELIVERED' && relocated.changes !== changes) continue;
       if (error !== null) checkNotInParcel(this.#context.state, topic, { high, low });
       if (error === null || error === 'ALREADY_DELIVERED' || error === 'MESSAGE_NOT_FOUND') return error === null;

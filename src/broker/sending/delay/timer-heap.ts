@@ -130,7 +130,7 @@ export class TimerHeap {
     return this.#before(this.#slotAt(1), this.#slotAt(2)) ? 2 : 1;
   }
 
-  /** @param at the place of the first or of the last timer */
+  /** @param at the index of the first or of the last timer */
   #remove(at: number): number {
     const removed = this.#slotAt(at);
     const filler = this.#slotAt(--this.#size);
@@ -195,7 +195,7 @@ export class TimerHeap {
     this.#heap[at] = slot;
   }
 
-  /** Place of the timer that outranks all others below `at`: a grandchild, or a child that has no children. */
+  /** Index of the timer that outranks all others below `at`: a grandchild, or a child that has no children. */
   #bestBelow(at: number, isOdd: boolean): number {
     const size = this.#size;
     const first = 4 * at + 3;

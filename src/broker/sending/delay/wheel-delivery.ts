@@ -351,7 +351,7 @@ export class WheelDelivery implements ProposalSource {
     const isFarAhead = aheadMs > MAX_SHARED_WAIT_MS;
     const slots = this.#takeDue(isFarAhead ? 0 : aheadMs);
     if (slots.length === 0) {
-      // The timers in memory may all have moved.
+      // The timers in memory may all have been relocated.
       this.#loadMore();
       return false;
     }

@@ -88,7 +88,7 @@ export class PendingSends {
   readonly #capacity: number;
   readonly #parts = new Fifo<PendingPart>();
   /**
-   * The number of parts of each client, so that one client cannot take all places. They are counted only from when
+   * The number of parts of each client, so that one client cannot use up the limit. They are counted only from when
    * capacity gets scarce until half of it is free again.
    */
   #bySession: Map<Session, number> | null = null;

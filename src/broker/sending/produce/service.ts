@@ -184,7 +184,7 @@ export class ProduceService implements Lifecycle {
 
       if (denied?.parts.has(part) === true) {
         gather?.set(part, ERRORS.NO_PERMISSION.number, NO_OFFSET, 0, denied.parts.get(part));
-        this.#noteDropped(session, request, 'NO_PERMISSION', denied.parts.get(part), part);
+        this.#recordDropped(session, request, 'NO_PERMISSION', denied.parts.get(part), part);
         continue;
       }
 
@@ -194,7 +194,7 @@ export class ProduceService implements Lifecycle {
         const cause = this.#context.quotas.rateCause(session, topic);
         this.#context.observations.throttled.add(topic, { topic, cause });
         gather?.set(part, ERRORS.QUOTA_EXCEEDED.number, NO_OFFSET, waitMs, cause);
-        this.#noteDropped(session, request, 'QUOTA_EXCEEDED', cause, part);
+        this.#recordDropped(session, request, 'QUOTA_EXCEEDED', cause, part);
         continue;
       }
 
@@ -204,14 +204,14 @@ export class ProduceService implements Lifecycle {
       } else {
         const code = typeof fault === 'string' ? fault : fault.code;
         const cause = typeof fault === 'string' ? undefined : fault.detail;
-        this.#noteDropped(session, request, code, cause, part);
+        this.#recordDropped(session, request, code, cause, part);
         gather?.set(part, ERRORS[code].number, NO_OFFSET, 0, cause);
       }
     }
   }
 
   #refuse(session: Session, requestId: number, request: SendRequest, code: ErrorCode, cause: string): void {
-    this.#noteDropped(session, request, code, cause);
+    this.#recordDropped(session, request, code, cause);
     if (request.oneWay) return;
 
     session.refuse(requestId, code, cause);
@@ -221,7 +221,7 @@ export class ProduceService implements Lifecycle {
   /**
    * Counts the refusal of a one-way send. The gateway counts other refusals by their answers, but this send gets none.
    */
-  #noteDropped(session: Session, body: SendRequest, code: ErrorCode, cause?: string, part?: number): void {
+  #recordDropped(session: Session, body: SendRequest, code: ErrorCode, cause?: string, part?: number): void {
     if (body.oneWay) this.#context.observations.refusals.refused(session, { op: Op.send, body }, code, cause, part);
   }
 

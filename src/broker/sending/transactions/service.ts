@@ -102,7 +102,7 @@ export class TransactionService implements TransactionsListener, Lifecycle {
     this.#ends.propose(
       command,
       (error, results) => {
-        if (source === 'operator') this.#noteByHand(session, request, error);
+        if (source === 'operator') this.#recordByHand(session, request, error);
         if (error === null) session.respond(Op.transactionEnd, requestId, { offset: results[0] ?? -1 });
         else refuse(this.#context, session, requestId, error, request);
       },
@@ -238,7 +238,7 @@ export class TransactionService implements TransactionsListener, Lifecycle {
     };
   }
 
-  #noteByHand(
+  #recordByHand(
     session: Session,
     { transaction, messageId, producerGroup, outcome }: RequestBody<'transactionEnd'>,
     error: ErrorCode | null,

@@ -341,11 +341,11 @@ export class DiskGuard implements Deadline, Lifecycle {
     const { observations, replica, state } = this.#context;
     const start = state.startPosition();
     const { leftBytes } = this.#copies;
-    const places = state.segments.starts.map(({ position }) => position);
-    const first = places[0] ?? start;
+    const trimPoints = state.segments.starts.map(({ position }) => position);
+    const first = trimPoints[0] ?? start;
 
     if (isStepping) {
-      const spans = places.map((end, at) => replica.diskBytes(places[at - 1] ?? start, end));
+      const spans = trimPoints.map((end, at) => replica.diskBytes(trimPoints[at - 1] ?? start, end));
       const deletedTo = observations.isRelocating ? first : start;
       const filesBegin = Math.min(this.#watermark?.filesBegin?.() ?? start, start);
       const returningBytes = replica.diskBytes(filesBegin, deletedTo);

@@ -19,7 +19,7 @@ export const DISK_THRESHOLDS = {
   cleaning: 75,
   /** Above this, the oldest segments are removed, however young. Kept backlogs are copied. */
   forced: 85,
-  /** From here on, results of jobs are not packed: they must not take the space that is left for sends. */
+  /** From here on, results of jobs are not preserved: they must not take the space that is left for sends. */
   packing: 87,
   /**
    * From here on, sends are refused if retention lacks the space for its copies, and a refusal that has begun goes on

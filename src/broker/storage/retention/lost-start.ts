@@ -20,7 +20,9 @@ import type { BrokerStateMachine } from '../../state/state-machine.ts';
 
 const UNITS_PER_READ = 4_096;
 
-/** The place to which the log must be trimmed so that the state refers to no missing file; null: no trim is needed. */
+/**
+ * The trim point to which the log must be trimmed so that the state refers to no missing file; null: no trim is needed.
+ */
 export function lostStartOf({ replica, state }: BrokerContext): number | null {
   const filesBegin = replica.startPosition() - BLOCK_BYTES;
   if (filesBegin <= state.startPosition()) return null;

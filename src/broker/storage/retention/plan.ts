@@ -2,11 +2,11 @@
  * Decides where the log is trimmed, or why it is not. plan() is pure: `service.ts` measures its facts and carries out
  * its result.
  *
- * A trim deletes the log before a *place*, which is the start of a segment (`state/segments.ts`). A *backlog* is what a
- * consumer group has not finished, and it is *kept* unless its policy is `drop` (`backlog/state/backlogs.ts`).
+ * A trim deletes the log before a *trim point*, which is the start of a segment (`state/segments.ts`). A *backlog* is
+ * what a consumer group has not finished, and it is *kept* unless its policy is `drop` (`backlog/state/backlogs.ts`).
  *
  *  1. Goals. Four things ask for a trim: `retentionBytes`, age, disks above 85 %, and disks above 75 %. The last
- *     deletes only consumed messages. It waits for the archive and for the packing of results, and so does age.
+ *     deletes only consumed messages. It waits for the archive and for the preservation of results, and so does age.
  *     `retentionBytes` and `retentionDiskPercent`, which replaces both percentages, are *forced*: only they delete a
  *     kept backlog.
  *  2. Targets. Backlogs, delayed messages, open transactions, recent deliveries, extended retentions and unread topics
@@ -15,8 +15,8 @@
  *  3. Steps. Segments that are all needed must not protect the garbage behind them. So on crowded disks a target may
  *     lie beyond the goal, and its copies need not fit on the disks at once. The log moves towards it in *steps*,
  *     although these free nothing yet.
- *  4. Overdue trims. A few reminders or dead letters must not keep the finished messages of a quiet log on the disks. So
- *     a trim that age has wanted for too long need not pay, if its copies are small.
+ *  4. Overdue trims. A few reminders or dead letters must not keep the finished messages of a quiet log on the disks.
+ *     So a trim that age has wanted for too long need not pay, if its copies are small.
  */
 
 import { firstWhere } from '../../../base/sorted.ts';
@@ -54,19 +54,19 @@ export interface Log {
   readonly endPosition: number;
   readonly timeMs: number;
   /** Ascending. None lies after the segment that is being written. */
-  readonly places: readonly TrimPoint[];
+  readonly trimPoints: readonly TrimPoint[];
   /** The archive has the log before this position; Infinity without an archive. */
   readonly archivedPosition: number;
-  /** No result before this position waits to be packed. */
-  readonly packedPosition: number;
+  /** No result before this position waits to be preserved. */
+  readonly preservedPosition: number;
   /** Length without the unused tails of segments, and before compression. */
   bytesBetween(from: number, to: number): number;
-  /** Disk space that a trim at this place frees. */
+  /** Disk space that a trim at this trim point frees. */
   diskBytesBefore(position: number): number;
-  /** Whether nothing needs the log before this place, except perhaps a backlog. */
+  /** Whether nothing needs the log before this trim point, except perhaps a backlog. */
   isUnreferred(position: number): boolean;
   /**
-   * Start of the newest segment with a *recent delivery* from before this place: a reference that has put an older
+   * Start of the newest segment with a *recent delivery* from before this trim point: a reference that has put an older
    * batch into a queue, such as a delayed message that became due. 0 if there is none.
    */
   newestReferring(position: number): number;
@@ -110,9 +110,9 @@ export const areShort = ({ isFull, dueBytes }: Pick<Disks, 'isFull' | 'dueBytes'
 export const needsSpace = (disks: Disks): boolean => areShort(disks) || disks.consumedBytes > 0;
 
 /**
- * A trim's two places. The log's files begin at `position`. Queues lose their messages before `queuesFrom`, which is
- * the same place or a later one. The bytes between the two stay only because recent deliveries refer to them. Commands
- * call the second place `expired`.
+ * The two trim points of a trim. The log's files begin at `position`. Queues lose their messages before `queuesFrom`,
+ * which is the same trim point or a later one. The bytes between the two stay only because recent deliveries refer to
+ * them. Commands call the second trim point `expired`.
  */
 export interface Extent {
   readonly position: number;
@@ -120,7 +120,7 @@ export interface Extent {
 }
 
 /**
- * A *reach* is a place up to which a trim could go, with the space that it frees and the cost of copying the kept
+ * A *reach* is a trim point up to which a trim could go, with the space that it frees and the cost of copying the kept
  * backlogs before it.
  */
 export interface Reach {
@@ -161,8 +161,8 @@ export interface Facts {
   readonly limits: Limits;
   readonly disks: Disks;
   /**
-   * The last place before which every group has consumed everything; null: there is none, or the disks do not ask for
-   * it.
+   * The last trim point before which every group has consumed everything; null: there is none, or the disks do not ask
+   * for it.
    */
   readonly consumedPosition: number | null;
   /**
@@ -174,7 +174,7 @@ export interface Facts {
   readonly hasConsumedFailed: boolean;
   /** The last trim had no room to copy the progress of jobs. The plan has no cost for that, so it tries one span. */
   readonly lacksProgressRoom: boolean;
-  /** One for each place, as far as the copies can pay. 'none': no backlog is kept. 'unknown': not measured yet. */
+  /** One for each trim point, as far as the copies can pay. 'none': no backlog is kept. 'unknown': not measured yet. */
   readonly reaches: readonly Reach[] | 'none' | 'unknown';
   readonly costs: readonly Cost[];
 }
@@ -247,7 +247,7 @@ export type Question =
 
 export type Plan = Trim | Wait | Question;
 
-/** A place at which one of the limits wants the log to begin. */
+/** A trim point at which one of the limits wants the log to begin. */
 export interface Goal extends TrimReason {
   readonly position: number;
   readonly isOfConsumed: boolean;
@@ -289,13 +289,13 @@ export function goalsOf(facts: Facts): Goal[] {
   const goal = (position: number | null, cause: DropCause, isForced: boolean): Goal | null =>
     position === null ? null : { position, cause, isForced, isOfConsumed: false };
 
-  const byDisk = goal(placeFreeing(log, disks.dueBytes), 'disk', disks.isLimit);
-  const bySize = goal(placeBeyond(log, 0, limits.retentionBytes), 'size', true);
+  const byDisk = goal(trimPointFreeing(log, disks.dueBytes), 'disk', disks.isLimit);
+  const bySize = goal(trimPointBeyond(log, 0, limits.retentionBytes), 'size', true);
   const forced = furthest(bySize, disks.isLimit ? byDisk : null);
   // A limit must not wait for the copies of a backlog.
   if (forced !== null && reaches !== 'none') return [forced];
 
-  const byAge = goal(saved(log, placeByAge(facts)), 'age', false);
+  const byAge = goal(saved(log, trimPointByAge(facts)), 'age', false);
   const due = furthest(forced, byAge, byDisk);
   const consumed = consumedGoal(facts, due?.position ?? 0);
   const inOrder = facts.hasConsumedFailed ? [due, consumed] : [consumed, due];
@@ -304,7 +304,7 @@ export function goalsOf(facts: Facts): Goal[] {
 
 /** The trim of consumed segments, if the disks need one that removes more than is due. */
 function consumedGoal({ log, disks, consumedPosition }: Facts, duePosition: number): Goal | null {
-  const freeing = saved(log, placeFreeing(log, disks.consumedBytes));
+  const freeing = saved(log, trimPointFreeing(log, disks.consumedBytes));
   const wanted = Math.min(freeing ?? 0, consumedPosition ?? 0);
   if (wanted <= duePosition) return null;
 
@@ -316,14 +316,14 @@ function consumedGoal({ log, disks, consumedPosition }: Facts, duePosition: numb
 
 function withoutGoal(facts: Facts): Wait {
   const { log, disks } = facts;
-  const byAge = placeByAge(facts);
-  const awaited = log.packedPosition < log.archivedPosition ? 'results' : 'archive';
+  const byAge = trimPointByAge(facts);
+  const awaited = log.preservedPosition < log.archivedPosition ? 'results' : 'archive';
 
   if (byAge !== null) return waitFor(awaited, null);
   if (disks.isFreeing) return waitFor('freeing', null);
   if (disks.consumedBytes === 0 && disks.dueBytes === 0) return waitFor('withinLimits', null);
 
-  const first = log.places[0];
+  const first = log.trimPoints[0];
   if (first === undefined) return waitFor('noSegment', null);
   return waitFor(first.position > savedPosition(log) ? awaited : 'unconsumed', null);
 }
@@ -417,9 +417,9 @@ function shareOf({ isOfConsumed }: Goal, { dueBytes, isFull }: Disks): number {
   return isShort ? COPIED_SHARES.short : COPIED_SHARES.usual;
 }
 
-/** The last place at which a target may lie: as far as the disks allow messages to be deleted. */
+/** The last trim point at which a target may lie: as far as the disks allow messages to be deleted. */
 function horizonOf({ log, disks, consumedPosition }: Facts, goal: Goal): number {
-  const deletableTo = disks.dueBytes > 0 ? log.places.at(-1)?.position : consumedPosition;
+  const deletableTo = disks.dueBytes > 0 ? log.trimPoints.at(-1)?.position : consumedPosition;
   return Math.max(goal.position, deletableTo ?? 0);
 }
 
@@ -427,7 +427,7 @@ function horizonOf({ log, disks, consumedPosition }: Facts, goal: Goal): number 
 function* reachesOf(facts: Facts, goal: Goal): Planning<readonly Reach[]> {
   const { log, reaches } = facts;
   if (reaches === 'none' || goal.isForced) {
-    return log.places.map(({ position }) => ({
+    return log.trimPoints.map(({ position }) => ({
       position,
       freedBytes: log.diskBytesBefore(position),
       copyBytes: 0,
@@ -441,7 +441,7 @@ function* reachesOf(facts: Facts, goal: Goal): Planning<readonly Reach[]> {
   return yield { kind: 'reaches', upTo: Math.max(...horizons), unpaidBytes: unpaidBytesOf(facts) };
 }
 
-/** The place up to which a trim gains the most, after the copies of backlogs; null if these pay for none. */
+/** The trim point up to which a trim gains the most, after the copies of backlogs; null if these pay for none. */
 function bestReach(reaches: readonly Reach[], upTo: number, share: number): Reach | null {
   const gainOf = (reach: Reach | null): number => (reach === null ? 0 : share * reach.freedBytes - reach.copyBytes);
 
@@ -495,7 +495,7 @@ function logStartsFor(facts: Facts, goal: Goal, queuesFrom: number): number[] {
   const { log } = facts;
   const sparesDeliveries = ({ position }: TrimPoint): boolean =>
     position <= queuesFrom && log.newestReferring(position) < queuesFrom;
-  const sparing = log.places.findLast(sparesDeliveries)?.position;
+  const sparing = log.trimPoints.findLast(sparesDeliveries)?.position;
 
   const mustCopy = sparing !== queuesFrom && isTooLong(facts, goal, sparing ?? log.startPosition);
   const copying = mustCopy ? queuesFrom : undefined;
@@ -505,14 +505,14 @@ function logStartsFor(facts: Facts, goal: Goal, queuesFrom: number): number[] {
 /** Whether a log that begins at `start` would exceed a limit by too much, or leave the disks short of space. */
 function isTooLong({ log, limits, disks }: Facts, goal: Goal, start: number): boolean {
   const { retentionBytes, retentionMs } = limits;
-  const oldestMs = log.places.find(({ position }) => position > start)?.logTimeMs ?? log.timeMs;
+  const oldestMs = log.trimPoints.find(({ position }) => position > start)?.logTimeMs ?? log.timeMs;
 
   if (retentionBytes > 0 && log.bytesBetween(start, log.endPosition) > MAX_OVERSHOOT * retentionBytes) return true;
   if (retentionMs > 0 && log.timeMs - oldestMs > MAX_AGE * retentionMs) return true;
   if (disks.isFull) return true;
 
   const neededBytes = goal.isOfConsumed ? disks.consumedBytes : disks.dueBytes;
-  return start < (placeFreeing(log, neededBytes) ?? 0);
+  return start < (trimPointFreeing(log, neededBytes) ?? 0);
 }
 
 /** A direct trim that pays and fits; else a step that fits, if a target pays. */
@@ -584,7 +584,7 @@ function* copiesWithin(terms: Terms, candidate: Candidate, roomBytes: number): P
 }
 
 const mayFitProgress = ({ log, lacksProgressRoom }: Facts, { position }: Reach): boolean =>
-  !lacksProgressRoom || position === log.places[0]?.position;
+  !lacksProgressRoom || position === log.trimPoints[0]?.position;
 
 function* costOf({ costs }: Facts, { position, reach }: Candidate): Planning<Cost> {
   const known = costs.find((cost) => cost.position === position && cost.queuesFrom === reach.position);
@@ -621,7 +621,7 @@ function trimOf(
 /** Whether this is a step that concerns only the first span, copies most of it, and deletes nothing that is kept. */
 function deletesLittle({ isStep, isForced, position, queuesFrom, copies }: Trim, log: Log): boolean {
   if (!isStep || isForced || copies === null || copies.abandonedBytes > 0) return false;
-  if (queuesFrom !== log.places[0]?.position) return false;
+  if (queuesFrom !== log.trimPoints[0]?.position) return false;
   return copies.bytes > COPIED_SHARES.usual * log.diskBytesBefore(position);
 }
 
@@ -652,7 +652,7 @@ function pinnedBy(cost: Cost, backlogBytes: number, isFull: boolean, wantedPosit
  */
 function* planOverdue(facts: Facts): Planning<Trim | null> {
   const { log, limits } = facts;
-  const aged = agedPlace(facts);
+  const aged = agedTrimPoint(facts);
   if (aged === null) return null;
 
   const whole = yield* overdueTrim(facts, aged);
@@ -660,7 +660,7 @@ function* planOverdue(facts: Facts): Planning<Trim | null> {
   if (!log.hasDeliveredCopies(log.startPosition, aged)) return null;
 
   // The copies of messages that still wait lie behind them, and stay.
-  const behind = log.places.find(({ position }) => !log.hasDeliveredCopies(position, aged)) as TrimPoint;
+  const behind = log.trimPoints.find(({ position }) => !log.hasDeliveredCopies(position, aged)) as TrimPoint;
   return (yield* overdueTrim(facts, behind.position))?.trim ?? null;
 }
 
@@ -685,26 +685,28 @@ function* overdueTrim(facts: Facts, position: number): Planning<{ trim: Trim; ha
   return { trim: { ...trimOf(goal, candidate, copies, false), isOverdue: true }, hasSharedBatches };
 }
 
-/** The last place that is a period old; null if no trim can be overdue. Disks that need space have their own rules. */
-function agedPlace(facts: Facts): number | null {
+/**
+ * The last trim point that is a period old; null if no trim can be overdue. Disks that need space have their own rules.
+ */
+function agedTrimPoint(facts: Facts): number | null {
   const { log, limits, disks } = facts;
   if (limits.isAgeSuspended || needsSpace(disks)) return null;
-  return saved(log, placeBeyond(log, periodOf(limits.retentionMs), 0));
+  return saved(log, trimPointBeyond(log, periodOf(limits.retentionMs), 0));
 }
 
 /** Whether the oldest segment is overdue by its age alone, whatever it contains. */
 export const isOverdue = (log: Log, { retentionMs }: Limits): boolean =>
-  placeBeyond(log, MAX_AGE * periodOf(retentionMs), 0) !== null;
+  trimPointBeyond(log, MAX_AGE * periodOf(retentionMs), 0) !== null;
 
 /** Whether the oldest segment has been overdue for so long that its trim cannot just be under way. */
 export const isLongOverdue = (log: Log, { retentionMs }: Limits): boolean =>
-  placeBeyond(log, MAX_AGE * periodOf(retentionMs) + segmentMsOf(retentionMs), 0) !== null;
+  trimPointBeyond(log, MAX_AGE * periodOf(retentionMs) + segmentMsOf(retentionMs), 0) !== null;
 
 /** The bytes that an overdue trim may copy beyond those that pay; 0 if no trim can be overdue. */
 const unpaidBytesOf = (facts: Facts): number =>
-  agedPlace(facts) === null ? 0 : Math.min(OVERDUE_SHARE * facts.disks.smallestBytes, MAX_OVERDUE_BYTES);
+  agedTrimPoint(facts) === null ? 0 : Math.min(OVERDUE_SHARE * facts.disks.smallestBytes, MAX_OVERDUE_BYTES);
 
-// ---- places ---------------------------------------------------------------------------------------------------------
+// ---- trim points ----------------------------------------------------------------------------------------------------
 
 export const waitFor = (reason: WaitReason, wantedPosition: number | null): Wait => ({
   kind: 'wait',
@@ -717,17 +719,17 @@ const furthest = (...goals: readonly (Goal | null)[]): Goal | null =>
   goals.reduce((a, b) => ((b?.position ?? 0) > (a?.position ?? 0) ? b : a));
 
 /**
- * The first place that is after all segments older than `ageMs`, and from which the log has at most `bytes`. For both
- * limits, 0 means none.
+ * The first trim point that is after all segments older than `ageMs`, and from which the log has at most `bytes`. For
+ * both limits, 0 means none.
  * @returns null if the log keeps its start
  */
-export function placeBeyond(
-  log: Pick<Log, 'startPosition' | 'endPosition' | 'timeMs' | 'places' | 'bytesBetween'>,
+export function trimPointBeyond(
+  log: Pick<Log, 'startPosition' | 'endPosition' | 'timeMs' | 'trimPoints' | 'bytesBetween'>,
   ageMs: number,
   bytes: number,
 ): number | null {
   let start = log.startPosition;
-  for (const { position, logTimeMs } of log.places) {
+  for (const { position, logTimeMs } of log.trimPoints) {
     const isTooOld = ageMs > 0 && logTimeMs + ageMs < log.timeMs;
     const isTooLarge = bytes > 0 && log.bytesBetween(start, log.endPosition) > bytes;
     if (!isTooOld && !isTooLarge) break;
@@ -736,26 +738,26 @@ export function placeBeyond(
   return start === log.startPosition ? null : start;
 }
 
-const placeByAge = ({ log, limits }: Facts): number | null =>
-  limits.isAgeSuspended ? null : placeBeyond(log, limits.retentionMs, 0);
+const trimPointByAge = ({ log, limits }: Facts): number | null =>
+  limits.isAgeSuspended ? null : trimPointBeyond(log, limits.retentionMs, 0);
 
-/** The first place at which a trim frees so much disk space, else the last; null for 0 bytes. */
-export function placeFreeing(log: Log, bytes: number): number | null {
+/** The first trim point at which a trim frees so much disk space, else the last; null for 0 bytes. */
+export function trimPointFreeing(log: Log, bytes: number): number | null {
   if (bytes === 0) return null;
 
-  const freesEnough = (at: number): boolean => log.diskBytesBefore((log.places[at] as TrimPoint).position) >= bytes;
-  const first = firstWhere(0, log.places.length - 1, freesEnough);
-  return log.places[first]?.position ?? null;
+  const freesEnough = (at: number): boolean => log.diskBytesBefore((log.trimPoints[at] as TrimPoint).position) >= bytes;
+  const first = firstWhere(0, log.trimPoints.length - 1, freesEnough);
+  return log.trimPoints[first]?.position ?? null;
 }
 
-/** Before this position, the log is archived and its results are packed. */
-export const savedPosition = (log: Log): number => Math.min(log.archivedPosition, log.packedPosition);
+/** Before this position, the log is archived and its results are preserved. */
+export const savedPosition = (log: Log): number => Math.min(log.archivedPosition, log.preservedPosition);
 
-/** For a trim that can wait: the last place, up to `wanted`, before which the log is saved. */
+/** For a trim that can wait: the last trim point, up to `wanted`, before which the log is saved. */
 function saved(log: Log, wanted: number | null): number | null {
   const limit = Math.min(wanted ?? 0, savedPosition(log));
-  return log.places.findLast(({ position }) => position <= limit)?.position ?? null;
+  return log.trimPoints.findLast(({ position }) => position <= limit)?.position ?? null;
 }
 
 const lastUnreferred = (log: Log, upTo: number): number | null =>
-  log.places.findLast(({ position }) => position <= upTo && log.isUnreferred(position))?.position ?? null;
+  log.trimPoints.findLast(({ position }) => position <= upTo && log.isUnreferred(position))?.position ?? null;

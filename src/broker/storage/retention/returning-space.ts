@@ -39,9 +39,9 @@ export class ReturningSpace {
   /** `expandedBytes` of the trim whose copies are being written. */
   expandingBytes = 0;
 
-  note(trim: MadeTrim): void {
+  record(trim: MadeTrim): void {
     this.#trims = [...this.#trims.filter(({ endPosition }) => endPosition > trim.startPosition), trim].slice(
-      -StateLimits.maxTrimPlaces,
+      -StateLimits.maxTrimPoints,
     );
   }
 

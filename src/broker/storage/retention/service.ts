@@ -39,7 +39,7 @@ import type { Task } from '../../../base/task.ts';
 import { type ErrorCode, LedgerError } from '../../../protocol/errors.ts';
 import type { Diagnosis } from '../../../protocol/operations/diagnosis.ts';
 import type { BrokerContext } from '../../context.ts';
-import type { ResultPacker } from '../../jobs/kept-results/service.ts';
+import type { ResultPreserver } from '../../jobs/kept-results/service.ts';
 import type { ProgressCopier } from '../../jobs/notes/progress-copier.ts';
 import type { Lifecycle } from '../../lifecycle.ts';
 import type { Deadline } from '../../requests/deadlines.ts';
@@ -64,12 +64,12 @@ import {
   type Limits,
   type Log,
   needsSpace,
-  placeBeyond,
-  placeFreeing,
   plan,
   type Question,
   savedPosition,
   type Trim,
+  trimPointBeyond,
+  trimPointFreeing,
   type Wait,
   type WaitReason,
   waitFor,
@@ -91,7 +91,7 @@ const FIRST_CHECK_MS = 1_000;
  * Usual delay between a trim and the next check on full disks, between steps, and when the disks reach a further stage.
  */
 const HURRIED_CHECK_MS = 1_000;
-/** Delay between steps while sends are refused: a log may need a step for each of its places. */
+/** Delay between steps while sends are refused: a log may need a step for each of its trim points. */
 const EARLY_CHECK_MS = 250;
 /**
  * Time in which the followers delete the files of a trim, and report their disks. Until then, the next one may seem to
@@ -124,7 +124,7 @@ export interface RetentionParts {
   readonly trimCosts: TrimCosts;
   readonly relocation: RelocationService;
   readonly archive: Pick<ArchivePort, 'neededFrom'> | null;
-  readonly results: Pick<ResultPacker, 'neededFrom'>;
+  readonly results: Pick<ResultPreserver, 'neededFrom'>;
   readonly progress: ProgressCopier;
 }
 
@@ -226,15 +226,15 @@ export class RetentionService implements Deadline, Lifecycle {
     const fittingBytes = log.diskBytesBefore(Number.POSITIVE_INFINITY) - dueBytes;
 
     const trims = [
-      ['age', isKept || isAgeSuspended ? null : placeBeyond(log, retentionMs * NEAR_LIMIT, 0)],
-      ['size', placeBeyond(log, 0, retentionBytes * NEAR_LIMIT)],
-      ['disk', dueBytes === 0 ? null : placeFreeing(log, dueBytes + (1 - NEAR_LIMIT) * fittingBytes)],
+      ['age', isKept || isAgeSuspended ? null : trimPointBeyond(log, retentionMs * NEAR_LIMIT, 0)],
+      ['size', trimPointBeyond(log, 0, retentionBytes * NEAR_LIMIT)],
+      ['disk', dueBytes === 0 ? null : trimPointFreeing(log, dueBytes + (1 - NEAR_LIMIT) * fittingBytes)],
     ] as const;
     const [limit, position] = trims.reduce((a, b) => ((b[1] ?? 0) > (a[1] ?? 0) ? b : a));
 
-    const place = log.places.find((each) => each.position === position);
-    if (place === undefined) return null;
-    return { ageMs: Math.max(0, Math.floor(log.timeMs - place.logTimeMs)), limit };
+    const point = log.trimPoints.find((each) => each.position === position);
+    if (point === undefined) return null;
+    return { ageMs: Math.max(0, Math.floor(log.timeMs - point.logTimeMs)), limit };
   }
 
   due(): void {
@@ -341,9 +341,9 @@ export class RetentionService implements Deadline, Lifecycle {
       startPosition,
       endPosition: state.endPosition,
       timeMs: replica.logTimeMs(),
-      places: [...state.segments.starts],
+      trimPoints: [...state.segments.starts],
       archivedPosition: this.#parts.archive?.neededFrom() ?? Number.POSITIVE_INFINITY,
-      packedPosition: this.#parts.results.neededFrom(),
+      preservedPosition: this.#parts.results.neededFrom(),
       bytesBetween: (from, to) => state.segments.earlyEnds.bytesBetween(from, to),
       diskBytesBefore: (position) => replica.diskBytes(startPosition, position),
       isUnreferred: (position) => {
@@ -428,7 +428,7 @@ export class RetentionService implements Deadline, Lifecycle {
     const terms = { erases: !needsSpace(facts.disks), unpaidBytes: question.unpaidBytes };
     const { reaches, growthBytes, gaps } = await backlogCosts.survey(pass.kept, question.upTo, terms);
     pass.gaps = gaps;
-    if (question.upTo === facts.log.places.at(-1)?.position) pass.keptGrowthBytes = growthBytes;
+    if (question.upTo === facts.log.trimPoints.at(-1)?.position) pass.keptGrowthBytes = growthBytes;
     return { ...facts, reaches };
   }
 
@@ -522,7 +522,7 @@ export class RetentionService implements Deadline, Lifecycle {
 
         const expandedBytes = expansionOf(run.copiedBytes, freedBytes);
         const madeMs = this.#context.clock.monotonicMs();
-        disks.returning.note({
+        disks.returning.record({
           startPosition: position,
           endPosition: state.endPosition,
           freedBytes,
@@ -547,7 +547,7 @@ export class RetentionService implements Deadline, Lifecycle {
     }
   }
 
-  /** Whether messages may have to stay that the plan did not know of, or the places of the trim are gone. */
+  /** Whether messages may have to stay that the plan did not know of, or the planned trim points are gone. */
   #isOutdated(pass: Pass, { position, queuesFrom, isOfConsumed }: Trim): boolean {
     const { retentions, segments } = this.#context.state;
     if (pass !== this.#pass || segments.startPosition !== pass.startPosition) return true;

@@ -101,7 +101,7 @@ export class StoredEntries {
     return entry === null || this.#isHidden(entry) ? null : entry;
   }
 
-  /** Like at(), but only for the entries of hidden topics, which store packed results. No client may get them. */
+  /** Like at(), but only for the entries of hidden topics, which store preserved results. No client may get them. */
   async hiddenAt(position: number): Promise<Uint8Array | null> {
     const entry = await this.#read(position);
     return entry !== null && this.#isHidden(entry) ? entry : null;

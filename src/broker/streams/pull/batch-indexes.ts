@@ -53,7 +53,7 @@ export class BatchIndexes {
    * Keeps the batch index of a committed batch entry if that is worth its memory.
    * @param entry verified, header included
    */
-  note(position: number, entry: Uint8Array): void {
+  record(position: number, entry: Uint8Array): void {
     if (
       entry.length < READ_COST_BYTES ||
       batchCodec(entry, ENTRY_HEADER_BYTES) !== Codec.none ||

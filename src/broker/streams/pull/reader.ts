@@ -366,7 +366,7 @@ export class Reader {
 
           if (single !== null) reference = { ...reference, messageIndex: 0, sizeBytes: single.length };
           else entries.set(place, entry);
-          if (single === null && isAlone) this.#batchIndexes.note(place, entry);
+          if (single === null && isAlone) this.#batchIndexes.record(place, entry);
           reads++;
           work += entry.length;
         }

@@ -37,7 +37,7 @@ const MAX_EXACT_PARTS = 256;
 const ANY: BatchFilter = { tagHashes: [], sql: null };
 
 /** Consecutive messages of a batch, from…to−1. */
-export interface Part {
+export interface SliceBounds {
   readonly from: number;
   readonly to: number;
   readonly sizeBytes: number;
@@ -46,7 +46,7 @@ export interface Part {
 /** The part of a stored batch that a reader is sent. */
 export interface Slice {
   /** null: the whole batch, as it is stored. */
-  readonly parts: readonly Part[] | null;
+  readonly parts: readonly SliceBounds[] | null;
   /** The uncompressed bodies from which the parts are written; null without parts. */
   readonly bodies: BodiesRegion | null;
   readonly sizeBytes: number;
@@ -103,7 +103,7 @@ export class Slicer {
     const only = range.only?.length === to - from && !isExact ? undefined : range.only;
     const isFiltered = filter.sql !== null || filter.tagHashes.length > 0 || only !== undefined;
     if (!isFiltered && from === 0 && to === count && maxMessages >= count) return wholeBatch(sizeBytes, count, count);
-    const parts: Part[] = [];
+    const parts: SliceBounds[] = [];
     let messages = 0;
     let partsBytes = 0;
     let end = to;
@@ -257,7 +257,7 @@ function firstWantedOf(
 }
 
 /** Parts are not compressed, so they could exceed what a client accepts. */
-const fitsExact = (parts: readonly Part[], sizeBytes: number): boolean =>
+const fitsExact = (parts: readonly SliceBounds[], sizeBytes: number): boolean =>
   parts.length < MAX_EXACT_PARTS && sizeBytes <= DEFAULT_BATCH_LIMITS.maxBatchBytes;
 
 const wholeBatch = (sizeBytes: number, messages: number, end: number): Slice => ({
@@ -270,7 +270,14 @@ const wholeBatch = (sizeBytes: number, messages: number, end: number): Slice => 
 });
 
 /** Adds messages to the last part if they are near, else as a new part. @returns the number of bytes that this adds */
-function addPart(parts: Part[], bytes: Uint8Array, at: number, from: number, to: number, nearBytes: number): number {
+function addPart(
+  parts: SliceBounds[],
+  bytes: Uint8Array,
+  at: number,
+  from: number,
+  to: number,
+  nearBytes: number,
+): number {
   const before = parts.at(-1);
   const isNear =
     before !== undefined &&

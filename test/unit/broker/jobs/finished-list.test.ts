@@ -3,7 +3,7 @@ import { JournalReader } from '../../../../src/broker/jobs/events/journal-reader
 import { JobJournal } from '../../../../src/broker/jobs/events/state/journal.ts';
 import type { Scope } from '../../../../src/broker/jobs/lists/candidates.ts';
 import { finishedJobs } from '../../../../src/broker/jobs/lists/finished.ts';
-import { comparePlaces, type ListPlace } from '../../../../src/protocol/operations/job-lists.ts';
+import { compareSortKeys, type SortKey } from '../../../../src/protocol/operations/job-lists.ts';
 import type { AppliedEntry } from '../../../../src/replica/types.ts';
 import { MemoryIds } from '../../../tools/support/fake-stores.ts';
 
@@ -33,14 +33,14 @@ class Ends {
     this.#state.segments = { startPosition: this.#position + 1, deletedUntilMs: this.#state.logTimeMs };
   }
 
-  async *after(place: ListPlace): AsyncGenerator<{ readonly place: ListPlace; readonly offset?: number | null }> {
+  async *after(place: SortKey): AsyncGenerator<{ readonly place: SortKey; readonly offset?: number | null }> {
     const state = this.#state as never;
     const scheduler = { shouldYield: () => true, pause: () => void this.pauses++ };
     const journal = new JournalReader(this.#store, this.journal.ownerOf('g', 1), state);
     yield* finishedJobs({ context: { state, scheduler }, journal, topic: { queues: [] } } as unknown as Scope, place);
   }
 
-  async offsetsAfter(place: ListPlace): Promise<number[]> {
+  async offsetsAfter(place: SortKey): Promise<number[]> {
     return (await Array.fromAsync(this.after(place))).flatMap(({ offset }) => offset ?? []);
   }
 }
@@ -55,10 +55,10 @@ test('a second with 100,000 ends is read in parts, and has each job once', async
   const steps = await Array.fromAsync(ends.after([]));
   const expected = [...entries.values()].flat().reverse();
   expect(steps.flatMap(({ offset }) => offset ?? []).join()).toBe(expected.join());
-  expect(steps.every(({ place }, i) => comparePlaces(steps[i - 1]?.place ?? [], place) < 0)).toBe(true);
+  expect(steps.every(({ place }, i) => compareSortKeys(steps[i - 1]?.place ?? [], place) < 0)).toBe(true);
   expect(ends.pauses).toBeGreaterThan(12_500 / 256);
 
-  const [next] = await Array.fromAsync(ends.after(steps[99_997]?.place as ListPlace));
+  const [next] = await Array.fromAsync(ends.after(steps[99_997]?.place as SortKey));
   expect(next?.offset).toBe(expected[99_998]);
 });
 

@@ -55,7 +55,7 @@ function machineWith(topic: string, rows: number, queues = new MemoryQueues()): 
     machine.groups.resetOffset(topic, 1, i, 0, 3);
   }
   machine.onSegmentStart(4096 * rows);
-  machine.groups.hangCounts.note(topic, 65_536, rows);
+  machine.groups.hangCounts.record(topic, 65_536, rows);
   machine.pop.unpack(each((i) => [topic, 1, i, 1, [[i, 0, 1, 5, 1, [0]]]]));
   machine.retries.unpack([[[topic, ...each((i) => [65_536 + i, 1, 2])]], [[topic, ...each((i) => [i, 1, 5])]]]);
   machine.deadLetterReasons.unpack(each((i) => [topic, i, 'm', `reason ${i}`]));

@@ -2,14 +2,14 @@ import { command, field, flag, number, text } from '../../../state/command.ts';
 import { LevelOf } from '../../settings/state/feature-level.ts';
 
 /** A topic's placement: for each of its broker groups, the number of queues there and their permission. */
-type Places = readonly (readonly [brokerName: string, queues: number, perm: number])[];
+type Placement = readonly (readonly [brokerName: string, queues: number, perm: number])[];
 
 /** A topic's record in a list. */
 export type PackedRecord = readonly [
   name: string,
   incarnation: number,
   version: number,
-  places: Places,
+  places: Placement,
   perm: number,
   messageType: 'normal' | 'fifo',
   replication: number,
@@ -26,7 +26,7 @@ const recordFields = {
    * Sorted; perm −1 means that of the topic. Includes the queues of other broker groups, since every leader assigns
    * over all of them.
    */
-  places: field<Places>(),
+  places: field<Placement>(),
   perm: number,
   messageType: field<'normal' | 'fifo'>(),
   replication: number,

@@ -1,6 +1,6 @@
 /**
  * Conversions between the forms of a topic's cluster-wide record (request, command, snapshot row and route), and the
- * checks of a record. A *place* is one broker group's entry in the placement.
+ * checks of a record. A *share* (`TopicShare`) is one broker group's entry in the placement.
  */
 import type { ErrorCode } from '../../../../protocol/errors.ts';
 import { checkTopicName } from '../../../../protocol/names.ts';
@@ -18,7 +18,7 @@ import type { PackedRecord } from './commands.ts';
 /** Stands in commands for "same as the topic's perm". */
 const TOPIC_PERM = -1;
 
-export const placeOf = (placement: readonly TopicShare[], brokerName: string): TopicShare | undefined =>
+export const topicShareOf = (placement: readonly TopicShare[], brokerName: string): TopicShare | undefined =>
   placement.find((place) => place.brokerName === brokerName);
 
 /** Permissions of a group's queues of a topic: read 4 | write 2. */
@@ -178,11 +178,11 @@ export function recordFault(record: TopicRecord): ErrorCode | null {
   const { priorities = MIN_PRIORITIES } = record;
   if (priorities < MIN_PRIORITIES || priorities > MAX_PRIORITIES || prioritiesFault(record.name, record) !== null)
     return 'BAD_REQUEST';
-  return placement.every(isPlaceAt) ? null : 'BAD_REQUEST';
+  return placement.every(isShareAt) ? null : 'BAD_REQUEST';
 }
 
-/** Requires places sorted by name without duplicates, so that equal placements are equal lists. */
-function isPlaceAt({ brokerName, queues, perm }: TopicShare, at: number, places: readonly TopicShare[]): boolean {
+/** Requires shares sorted by name without duplicates, so that equal placements are equal lists. */
+function isShareAt({ brokerName, queues, perm }: TopicShare, at: number, places: readonly TopicShare[]): boolean {
   if (brokerName === '' || !Number.isInteger(queues) || queues < 1 || queues > StateLimits.maxQueuesPerTopic)
     return false;
   if (perm !== undefined && !isPerm(perm)) return false;

@@ -17,7 +17,7 @@ import type { RetainedUnit } from '../../../storage/retention/extended/state/ret
 import { Gaps } from '../../../storage/retention/gaps/state/gaps.ts';
 import type { AtFeatureLevel } from '../../settings/state/feature-level.ts';
 import { LevelOf } from '../../settings/state/feature-level.ts';
-import { permOf, placeOf, sameRecord, versionAfter } from './topic-records.ts';
+import { permOf, sameRecord, topicShareOf, versionAfter } from './topic-records.ts';
 
 type QueueIndex = Pick<ConsumeQueue, 'readUnits' | 'offsetAtTime' | 'offsetAtPosition'>;
 
@@ -176,7 +176,7 @@ export interface TopicState {
    * changed it.
    */
   version: number;
-  /** The topic's places in all broker groups, sorted by brokerName; this group's queues are in `queues`. */
+  /** The topic's shares in all broker groups, sorted by brokerName; this group's queues are in `queues`. */
   placement: readonly TopicShare[];
   /** read 4 | write 2, of the whole topic. */
   perm: number;
@@ -420,7 +420,7 @@ export class Topics {
   #make(record: TopicRecord): void {
     const topic = this.add(this.nextTopicId, record);
     this.nextTopicId++;
-    this.grow(topic, placeOf(record.placement, this.#brokerName)?.queues ?? 0);
+    this.grow(topic, topicShareOf(record.placement, this.#brokerName)?.queues ?? 0);
   }
 
   /**
@@ -434,7 +434,7 @@ export class Topics {
   verdict(record: TopicRecord, isKnown: boolean): PutVerdict {
     const topic = this.#byName.get(record.name);
     const old = topic === undefined ? this.gone(record.name) : recordOf(topic);
-    const mine = placeOf(record.placement, this.#brokerName);
+    const mine = topicShareOf(record.placement, this.#brokerName);
     if (topic?.internal === true || this.#hidden.some(({ name }) => name === record.name)) return 'BAD_NAME';
     if (old !== null) {
       if (old.incarnation !== record.incarnation) return 'TOPIC_CONFLICT';
@@ -470,7 +470,7 @@ export class Topics {
       return;
     }
     this.#set(topic, record);
-    this.grow(topic, placeOf(record.placement, this.#brokerName)?.queues ?? 0);
+    this.grow(topic, topicShareOf(record.placement, this.#brokerName)?.queues ?? 0);
   }
 
   #set(topic: TopicState, { version, placement, perm, messageType, replication, priorities = 0 }: TopicRecord): void {
@@ -479,7 +479,7 @@ export class Topics {
     topic.version = version;
     topic.placement = placement;
     topic.perm = perm;
-    topic.ownPerm = permOf(perm, placeOf(placement, this.#brokerName));
+    topic.ownPerm = permOf(perm, topicShareOf(placement, this.#brokerName));
     topic.replication = replication;
   }
 
@@ -534,7 +534,7 @@ export class Topics {
   add(id: number, record: TopicRecord, internal = false): TopicState {
     const { name, incarnation, version, placement, perm, messageType, replication, priorities = 0 } = record;
     assert(!this.#byName.has(name) && !this.#byId.has(id), `topic ${name} exists`);
-    const ownPerm = permOf(perm, placeOf(placement, this.#brokerName));
+    const ownPerm = permOf(perm, topicShareOf(placement, this.#brokerName));
     const topic: TopicState = {
       id,
       name,
@@ -557,7 +557,7 @@ export class Topics {
 
   /** Does the long work of grow(). @param placement of the topic after the change */
   *prepareQueues(name: string, placement: readonly TopicShare[], budget: Budget): Task {
-    const end = placeOf(placement, this.#brokerName)?.queues ?? 0;
+    const end = topicShareOf(placement, this.#brokerName)?.queues ?? 0;
     const spare: QueueState[] = [];
     for (let queueId = this.#byName.get(name)?.queues.length ?? 0; queueId < end; queueId++) {
       spare.push(new QueueState(NO_TOPIC, queueId, this.#store));

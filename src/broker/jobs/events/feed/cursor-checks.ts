@@ -1,10 +1,10 @@
 /**
- * Refuses a cursor from which a follower would miss or repeat events. A follower is a program that reads a job queue's
- * events; `../service.ts` explains its cursor, which has an origin and a place.
+ * Refuses a cursor from which an event reader would miss or repeat events. An event reader is a program that reads a
+ * job queue's events; `../service.ts` explains its cursor, which has an origin and a sort key.
  */
 import { LedgerError } from '../../../../protocol/errors.ts';
 import type { EventOrigin } from '../../../../protocol/operations/job-events.ts';
-import type { ListPlace } from '../../../../protocol/operations/job-lists.ts';
+import type { SortKey } from '../../../../protocol/operations/job-lists.ts';
 import type { TopicState } from '../../../admin/topics/state/topics.ts';
 import type { BrokerStateMachine } from '../../../state/state-machine.ts';
 import { firstOffsetFrom } from '../../../storage/search/stored-entries.ts';
@@ -26,7 +26,7 @@ export function originOf({ shift }: BrokerStateMachine, { id, incarnation }: Top
 
 /**
  * Checks that the cursor was made for this topic and this log.
- * @param topic the one that now has the name that the follower asks for
+ * @param topic the one that now has the name that the event reader asks for
  * @throws LedgerError OFFSET_OUT_OF_RANGE
  */
 export function checkOrigin(state: BrokerStateMachine, origin: EventOrigin, topic: TopicState | undefined): void {
@@ -39,15 +39,15 @@ export function checkOrigin(state: BrokerStateMachine, origin: EventOrigin, topi
 }
 
 /**
- * Checks that the journal has all events after a place. Call it after the read, because a trim during the read can
+ * Checks that the journal has all events after a sort key. Call it after the read, because a trim during the read can
  * delete events.
- * @param after empty for a topic that has come to this broker group since the follower's last page
+ * @param after empty for a topic that has come to this broker group since the event reader's last page
  * @throws LedgerError OFFSET_OUT_OF_RANGE
  */
 export async function checkPlace(
   state: BrokerStateMachine,
   start: JournalStart,
-  after: ListPlace,
+  after: SortKey,
   topic: TopicState | undefined,
 ): Promise<void> {
   const [timeMs, position = 0] = after;

@@ -1,11 +1,11 @@
 import { LedgerError } from '../../../../protocol/errors.ts';
 import type { EventRow } from '../../../../protocol/operations/job-events.ts';
-import { comparePlaces, type ListPlace } from '../../../../protocol/operations/job-lists.ts';
+import { compareSortKeys, type SortKey } from '../../../../protocol/operations/job-lists.ts';
 import type { RequestBody, ResponseBody } from '../../../../protocol/operations.ts';
 import type { QueueState, TopicState } from '../../../admin/topics/state/topics.ts';
 import type { BrokerStateMachine } from '../../../state/state-machine.ts';
 import { DELETED_GROUPS } from '../../state/removed-jobs.ts';
-import { type Fact, type JournalReader, placeOfFact } from '../journal-reader.ts';
+import { type Fact, type JournalReader, sortKeyOfFact } from '../journal-reader.ts';
 import { type EventParts, isRemovedAt, journalOf, MAX_TEXT_BYTES, sizeOf } from '../parts.ts';
 import { EVERY_GROUP } from '../state/journal.ts';
 import { EventTexts, plainEventOf } from '../texts.ts';
@@ -26,10 +26,10 @@ type Request = RequestBody<'jobEvents'>;
 type Read = Pick<ResponseBody<'jobEvents'>, 'events' | 'next' | 'isBehind'>;
 
 /**
- * A *place* is a cursor in the events: [log time, position]. This one lies after the events of all applied entries, and
- * before those of all later ones.
+ * A *sort key* is a cursor in the events: [log time, position]. This one lies after the events of all applied entries,
+ * and before those of all later ones.
  */
-export const endOfLog = ({ logTimeMs, endPosition }: BrokerStateMachine): ListPlace => [logTimeMs, endPosition];
+export const endOfLog = ({ logTimeMs, endPosition }: BrokerStateMachine): SortKey => [logTimeMs, endPosition];
 
 const bytesOf = (rows: readonly EventRow[]): number =>
   rows.reduce((sum, row) => sum + sizeOf(row) + (row.tag?.length ?? 0), 0);
@@ -47,7 +47,7 @@ export class PageReader {
   readonly #texts: EventTexts;
   readonly #names: JobNames;
   readonly #walks: Walks;
-  readonly #end: ListPlace;
+  readonly #end: SortKey;
   readonly #deadlineMs: number;
 
   constructor(parts: EventParts, request: Request, topicId: number) {
@@ -69,13 +69,13 @@ export class PageReader {
     if (after === undefined)
       return { events: latest === undefined ? [] : await this.#latest(latest), next: this.#end, isBehind: false };
 
-    const isAtEnd = comparePlaces(after, this.#end) >= 0;
+    const isAtEnd = compareSortKeys(after, this.#end) >= 0;
     const page = isAtEnd ? { events: [], next: after, isBehind: false } : await this.#after(after);
     await checkPlace(this.#parts.context.state, this.#journal.start(), after, this.#topic);
     return page;
   }
 
-  async #after(after: ListPlace): Promise<Read> {
+  async #after(after: SortKey): Promise<Read> {
     const { scheduler } = this.#parts.context;
     const events: EventRow[] = [];
     let bytes = 0;
@@ -85,12 +85,12 @@ export class PageReader {
       const readUpTo = next;
       for (const fact of facts) {
         if (!this.#isWanted(fact)) continue;
-        const place = placeOfFact(fact);
-        if (comparePlaces(place, readUpTo) <= 0) continue;
+        const place = sortKeyOfFact(fact);
+        if (compareSortKeys(place, readUpTo) <= 0) continue;
 
-        // One entry can have two events with one place, and a cursor cannot lie between them.
+        // One entry can have two events with one sort key, and a cursor cannot lie between them.
         const isFull = events.length >= this.#request.limit || bytes > MAX_TEXT_BYTES || this.#isLate;
-        if (isFull && events.length > 0 && comparePlaces(place, next) > 0) return { events, next, isBehind: true };
+        if (isFull && events.length > 0 && compareSortKeys(place, next) > 0) return { events, next, isBehind: true };
 
         const rows = await this.#rowsOf(fact);
         if (rows === null && events.length > 0) return { events, next, isBehind: true };
@@ -102,8 +102,8 @@ export class PageReader {
         if (scheduler.shouldYield()) await scheduler.pause('request');
       }
 
-      if (comparePlaces(upTo, this.#end) >= 0) break;
-      if (comparePlaces(upTo, next) > 0) next = upTo;
+      if (compareSortKeys(upTo, this.#end) >= 0) break;
+      if (compareSortKeys(upTo, next) > 0) next = upTo;
       if (this.#isLate && next !== after) return { events, next, isBehind: true };
       if (scheduler.shouldYield()) await scheduler.pause('request');
     }

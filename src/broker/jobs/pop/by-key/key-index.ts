@@ -157,7 +157,7 @@ export class KeyIndex implements QueueWatcher {
     this.#keyless = KeylessTenant.of(limit);
     this.#followOwnKeys(OwnKeys.of(limit));
     this.#rates.change(limit, this.#keys.values(), this.#nowMs);
-    // Two keys must never have the same place in a list, but the places with and without fairness may coincide.
+    // Two keys must never have the same sort key in a list, but the sort keys with and without fairness may coincide.
     if (!keepsPlaces) for (const key of this.#keys.values()) this.#place(key, null, 0, 0);
     for (const key of this.#keys.values()) this.#file(key);
   }

@@ -146,7 +146,7 @@ export class PopDeliveries {
 
     const { segments } = this.#parts.context.state;
     const { group } = pop.request;
-    // The note is remembered with the request key, and tells repeat() in which queues the checkpoints are.
+    // The field `note` is remembered with the request key, and tells repeat() in which queues the checkpoints are.
     const note = [(places[0] as Place).queue.topic.id];
     const ids: TakenIds[] = [];
     for (const { queue, read } of places) {

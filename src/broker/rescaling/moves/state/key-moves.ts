@@ -32,7 +32,7 @@ export interface Hold {
   postponedIndex: number;
   /** When a command last asked this leader for a parcel. This and the next fields are not part of the state. */
   walkedMs?: number;
-  /** The index of an entry up to which this leader has packed all postponed successors. */
+  /** The index of an entry up to which this leader has loaded all postponed successors. */
   releasedIndex?: number;
   /** Until this log time, a delay level stops at a held message instead of postponing it, so that the hold can end. */
   pausedUntilMs?: number;

@@ -118,7 +118,7 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
     return Math.max(0, ...this.#arrivalsOf(topicId).map(({ number }) => number));
   }
 
-  /** The jobs of an announced parcel that are not stored. A sender packs its next parcel only when there are none. */
+  /** The jobs of an announced parcel that are not stored. A sender loads its next parcel only when there are none. */
   awaited(topicId: number, from: string, number: number): ReadonlySet<string> {
     const arrival = this.#arrivals.get(topicId)?.get(from);
     return arrival?.number === number ? arrival.awaited : new Set();
@@ -143,7 +143,7 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
     if (!this.#arrivalsOf(batch.topicId).some(({ awaited }) => awaited.has(msgId))) return 'drop';
 
     // A job that is refused here would have no timer anywhere. So the room for keys is checked before its parcel is
-    // packed, and the table may exceed its limit by one parcel.
+    // loaded, and the table may exceed its limit by one parcel.
     const { jobKeys } = this.#tables;
     const hasRoom = jobKeys.size < StateLimits.maxJobKeys + MAX_PARCEL_JOBS;
 

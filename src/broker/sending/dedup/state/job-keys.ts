@@ -331,7 +331,7 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
    * Retention has relocated the delayed batch at `from`. Its messages from index `first` on are now the batch of this
    * reference.
    */
-  moved(from: number, first: number, { position, count }: DeliveryReference): void {
+  relocated(from: number, first: number, { position, count }: DeliveryReference): void {
     for (const row of this.#rows.delayedAt(from)) {
       const messageIndex = (this.#rows.read(row, this.#row).messageIndex as number) - first;
       if (messageIndex >= 0 && messageIndex < count) this.#rows.move(row, position, messageIndex);

@@ -4,7 +4,7 @@ import { SortedRows } from '../../../../base/sorted-rows.ts';
 import type { Budget, Task } from '../../../../base/task.ts';
 import { StateLimits } from '../../../limits.ts';
 import { CapturedTable } from '../../../state/packed-writer.ts';
-import type { MovedPart } from './moved-units.ts';
+import type { RelocatedSlice } from './relocated-timers.ts';
 
 /**
  * Columns of a cancelled message. The key is the position of its batch plus its index there. An entry has more bytes
@@ -47,7 +47,7 @@ export class Cancellations {
   /**
    * Whether messages may be *split off* a batch that a hold postpones: they are delivered now, and get rows here. These
    * rows stay until the batch's other messages have left in a parcel, which needs rows, too. So split messages get only
-   * half of the topic's share. Otherwise no parcel could be packed, and the hold could never end.
+   * half of the topic's share. Otherwise no parcel could be loaded, and the hold could never end.
    */
   hasRoomToSplit(topicId: number): boolean {
     const own = this.#counts.get(topicId) ?? 0;
@@ -123,11 +123,11 @@ export class Cancellations {
    * Retention has relocated the batch at `from`, perhaps in several parts. The rows follow their messages, and the rows
    * of messages that were not copied are removed.
    */
-  move(from: number, parts: readonly MovedPart[]): void {
+  relocate(from: number, parts: readonly RelocatedSlice[]): void {
     for (const index of this.of(from) ?? []) {
       const isEarly = this.hasRunEarly(from, index);
       const topicId = this.#remove(from, index);
-      const part = parts[lastWhere(-1, parts.length - 1, (at) => (parts[at] as MovedPart).first <= index)];
+      const part = parts[lastWhere(-1, parts.length - 1, (at) => (parts[at] as RelocatedSlice).first <= index)];
       if (part === undefined || index >= part.first + part.reference.count) continue;
       this.add(part.reference.position, index - part.first, topicId, isEarly);
     }

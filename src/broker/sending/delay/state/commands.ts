@@ -102,17 +102,21 @@ export const DELAY_COMMANDS = {
     units: field<readonly number[]>(),
   }),
   /**
-   * Like `delayLevelCarry`, for timers of the wheel. Each old timer takes a row in the state, which says it is moved.
+   * Like `delayLevelCarry`, for timers of the wheel. Each old timer takes a row in the state, which says it is
+   * relocated.
    */
   timersCarry: command(73, LevelOf.relocation, {
     units: field<readonly number[]>(),
   }),
   /**
-   * Like `timersCarry`, for the first pending timers of buckets. One position for each bucket marks them as moved, so
-   * they take no rows.
+   * Like `timersCarry`, for the first pending timers of buckets. One position for each bucket marks them as relocated,
+   * so they take no rows.
    */
-  timersMove: command(141, LevelOf.movedTimers, { units: field<readonly number[]>() }),
-  /** `delayLevelCarry` for batches that may have lost their cancelled messages. `moved-units.ts` describes `slices`. */
+  timersMove: command(141, LevelOf.relocatedTimers, { units: field<readonly number[]>() }),
+  /**
+   * `delayLevelCarry` for batches that may have lost their cancelled messages. `relocated-timers.ts` describes
+   * `slices`.
+   */
   delayLevelSlice: command(26, LevelOf.slicedTimers, { level: number, from: number, to: number, ...sliceFields }),
   /** `timersCarry` if `isNear`, and else `timersMove`, for batches that may have lost their cancelled messages. */
   timersSlice: command(27, LevelOf.slicedTimers, { isNear: flag, ...sliceFields }),

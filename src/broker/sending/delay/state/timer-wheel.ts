@@ -20,10 +20,10 @@ interface Bucket {
    * Retention has replaced the timers up to this position by new ones at the log's head, so they no longer count.
    * Always 0 below feature level 10.
    */
-  movedPosition: number;
+  relocatedPosition: number;
 }
 
-/** A place in the order of delivery: by due time, then by position in the log. */
+/** A point in the order of delivery: by due time, then by position in the log. */
 export interface TimerKey {
   readonly dueMs: number;
   readonly position: number;
@@ -88,8 +88,8 @@ export class TimerWheel {
 
   pack(): unknown {
     const buckets = this.#numbers.map((number) => {
-      const { queueId, pending, movedPosition } = this.#buckets.get(number) as Bucket;
-      return movedPosition > 0 ? [number, queueId, pending, movedPosition] : [number, queueId, pending];
+      const { queueId, pending, relocatedPosition } = this.#buckets.get(number) as Bucket;
+      return relocatedPosition > 0 ? [number, queueId, pending, relocatedPosition] : [number, queueId, pending];
     });
     // Zeros at the end are left out, which gives the forms of the feature levels that lack these numbers.
     const later = [this.joinedRetries, this.forcedTimerIndex];
@@ -112,8 +112,8 @@ export class TimerWheel {
     this.forcedTimerIndex = forcedTimerIndex;
 
     const taken = new Set<number>();
-    for (const [number, queueId, pending, movedPosition = 0] of buckets) {
-      this.#buckets.set(number, { queueId, pending, movedPosition });
+    for (const [number, queueId, pending, relocatedPosition = 0] of buckets) {
+      this.#buckets.set(number, { queueId, pending, relocatedPosition });
       this.#numbers.push(number);
       this.#pending += pending;
       taken.add(queueId);
@@ -151,24 +151,26 @@ export class TimerWheel {
     return queueId === undefined ? undefined : this.#topics.named(WHEEL_TOPIC)?.queues[queueId];
   }
 
-  /** Whether the cursor has not passed such a timer. It does not check that the timer exists, or has not been moved. */
+  /**
+   * Whether the cursor has not passed such a timer. It does not check that the timer exists, or has not been relocated.
+   */
   isPending(dueMs: number, position: number): boolean {
     return isAfter(dueMs, position, this.cursor) && this.#buckets.has(bucketOf(dueMs));
   }
 
-  movedPositionOf(bucket: number): number {
-    return this.#buckets.get(bucket)?.movedPosition ?? 0;
+  relocatedPositionOf(bucket: number): number {
+    return this.#buckets.get(bucket)?.relocatedPosition ?? 0;
   }
 
-  isMoved(dueMs: number, position: number): boolean {
-    const movedPosition = this.movedPositionOf(bucketOf(dueMs));
-    return movedPosition > 0 && position <= movedPosition;
+  isRelocated(dueMs: number, position: number): boolean {
+    const relocatedPosition = this.relocatedPositionOf(bucketOf(dueMs));
+    return relocatedPosition > 0 && position <= relocatedPosition;
   }
 
-  /** Marks a pending unit as moved, and all earlier units of its bucket. */
-  markMoved(dueMs: number, position: number): void {
+  /** Marks a pending unit as relocated, and all earlier units of its bucket. */
+  markRelocated(dueMs: number, position: number): void {
     const bucket = this.#buckets.get(bucketOf(dueMs)) as Bucket;
-    bucket.movedPosition = Math.max(bucket.movedPosition, position);
+    bucket.relocatedPosition = Math.max(bucket.relocatedPosition, position);
   }
 
   /** Appends a timer to the bucket of its due time. @param index of the entry that is being applied */
@@ -187,7 +189,7 @@ export class TimerWheel {
     const known = this.#buckets.get(number);
     if (known !== undefined) return known;
 
-    const bucket = { queueId: this.#freeQueues.shift() ?? this.#buckets.size, pending: 0, movedPosition: 0 };
+    const bucket = { queueId: this.#freeQueues.shift() ?? this.#buckets.size, pending: 0, relocatedPosition: 0 };
     this.#buckets.set(number, bucket);
     insert(this.#numbers, number);
     return bucket;
@@ -201,7 +203,7 @@ export class TimerWheel {
     return true;
   }
 
-  /** Removes units that were delivered or moved. @param units pairs [bucket, units], as canPass() allowed */
+  /** Removes units that were delivered or relocated. @param units pairs [bucket, units], as canPass() allowed */
   drop(units: readonly number[]): void {
     for (let i = 0; i < units.length; i += 2) {
       const bucket = this.#buckets.get(units[i] as number);
@@ -223,8 +225,8 @@ export class TimerWheel {
 
   /**
    * Frees the buckets whose units have all left the log, even if their hour is still to come. Any earlier would be
-   * wrong: a bucket that is made again has no `movedPosition`, so the units that were dropped from the first one would
-   * seem to wait.
+   * wrong: a bucket that is made again has no `relocatedPosition`, so the units that were dropped from the first one
+   * would seem to wait.
    */
   freeTrimmed(): void {
     const isEmpty = (number: number): boolean => this.pendingIn(number) === 0 && this.known(number)?.messageCount === 0;

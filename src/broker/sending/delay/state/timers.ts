@@ -32,7 +32,7 @@ import { Cancellations, NO_TOPIC } from './cancellations.ts';
 import { type DELAY_COMMANDS, SPLIT_OFF } from './commands.ts';
 import { DelayLevels } from './delay-levels.ts';
 import { DelayLimits, type DelayLimitTables } from './delay-limits.ts';
-import { type MovedUnit, movedUnitsOf } from './moved-units.ts';
+import { type RelocatedTimer, relocatedTimersOf } from './relocated-timers.ts';
 import { RetryTally } from './retry-tally.ts';
 import { SendTally } from './send-tally.ts';
 import { bucketOf, isAfter, type TimerKey, TimerWheel } from './timer-wheel.ts';
@@ -45,7 +45,7 @@ interface Tables extends StateContext, DelayLimitTables {
   readonly topics: Topics;
   readonly relocated: RelocatedBatches;
   /** The keys of delayed jobs are recorded under the position of their batch, as cancellations are. */
-  readonly jobKeys: Pick<JobKeys, 'moved' | 'cancelled'>;
+  readonly jobKeys: Pick<JobKeys, 'relocated' | 'cancelled'>;
   readonly journal: JobJournal;
   readonly keyMoves: Pick<KeyMoves, 'holds' | 'lastSettle'>;
 }
@@ -134,11 +134,11 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     return name === SCHEDULE_TOPIC || name === WHEEL_TOPIC;
   }
 
-  /** Whether the timer whose index unit has this position is neither delivered nor moved. */
+  /** Whether the timer whose index unit has this position is neither delivered nor relocated. */
   isWaiting(dueMs: number, position: number): boolean {
     return (
       this.wheel.isPending(dueMs, position) &&
-      !this.wheel.isMoved(dueMs, position) &&
+      !this.wheel.isRelocated(dueMs, position) &&
       !this.#tables.relocated.isMoved(position)
     );
   }
@@ -366,9 +366,9 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
         return this.#relocateLevel(command, entry, placed);
       case 'timersCarry':
       case 'timersMove':
-        return this.#relocateTimers(movedUnitsOf(command, placed), command.type === 'timersCarry', entry);
+        return this.#relocateTimers(relocatedTimersOf(command, placed), command.type === 'timersCarry', entry);
       case 'timersSlice':
-        return this.#relocateTimers(movedUnitsOf(command, placed), command.isNear, entry);
+        return this.#relocateTimers(relocatedTimersOf(command, placed), command.isNear, entry);
       case 'delayCancel':
         return this.#cancel(command, NO_TOPIC);
       case 'delayCancelIn':
@@ -466,8 +466,8 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
   }
 
   /**
-   * Moves delayed messages of a level to the log's head, where they wait as references in the wheel. Due ones are left
-   * to their delivery.
+   * Relocates delayed messages of a level to the log's head, where they wait as references in the wheel. Due ones are
+   * left to their delivery.
    */
   #relocateLevel(
     command: CommandOf<'delayLevelCarry' | 'delayLevelSlice'>,
@@ -478,7 +478,7 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     const queue = this.levels.known(level);
     if (queue === undefined || this.levels.delivered(level) !== from) return refused('FENCED');
 
-    const units = movedUnitsOf(command, placed);
+    const units = relocatedTimersOf(command, placed);
     const released = this.#releasedBy(units ?? []);
     if (to > queue.nextOffset || units === null) return refused('BAD_REQUEST');
     if (!this.referenceCounts.canRelease(released)) return refused('BAD_REQUEST');
@@ -495,9 +495,10 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
   /**
    * Relocates timers of the wheel to the log's head. They keep their due times, so none may be due already: the cursor
    * could pass that time, and the new timer would never be delivered.
-   * @param takesRows each old timer is marked as moved by a row in `relocated`, and not by its bucket's `movedPosition`
+   * @param takesRows each old timer is marked as relocated by a row in `relocated`, and not by its bucket's
+   * `relocatedPosition`
    */
-  #relocateTimers(units: readonly MovedUnit[] | null, takesRows: boolean, entry: AppliedEntry): CommandResult {
+  #relocateTimers(units: readonly RelocatedTimer[] | null, takesRows: boolean, entry: AppliedEntry): CommandResult {
     const { relocated } = this.#tables;
     if (units === null) return refused('BAD_REQUEST');
     const isStale = units.some(({ dueMs, position }) => dueMs <= entry.logTimeMs || !this.isWaiting(dueMs, position));
@@ -510,14 +511,14 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
 
     for (const { position, dueMs } of units) {
       if (takesRows) relocated.moved(position);
-      else this.wheel.markMoved(dueMs, position);
+      else this.wheel.markRelocated(dueMs, position);
     }
     this.referenceCounts.release(released);
     this.#waitAgain(units, entry);
     this.wheel.drop(dropped);
 
-    // A running recount (../recount.ts) cannot tell whether these timers were marked as moved before or after it began,
-    // so it starts again.
+    // A running recount (../recount.ts) cannot tell whether these timers were marked as relocated before or after it
+    // began, so it starts again.
     if (takesRows && !this.#retries.isComplete) this.restartTally();
     if (takesRows && !this.#sends.isComplete) this.restartSendTally();
     return done;
@@ -527,13 +528,13 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
    * Counts the uses of each segment that end. A unit that points at a reference uses the segments of that reference and
    * of its batch.
    */
-  #releasedBy(units: readonly MovedUnit[]): number[] {
+  #releasedBy(units: readonly RelocatedTimer[]): number[] {
     const used = units.flatMap(({ position, batch }) => (position === batch ? [position] : [position, batch]));
     return countsOf(used.map((position) => this.#tables.relocated.baseOf(position)));
   }
 
   /** Gives relocated messages their new timers. Their cancellations and job keys follow them to the copied batches. */
-  #waitAgain(units: readonly MovedUnit[], entry: AppliedEntry): void {
+  #waitAgain(units: readonly RelocatedTimer[], entry: AppliedEntry): void {
     const { featureLevel, jobKeys, relocated, topics } = this.#tables;
     relocated.waitsAgain();
     // A delivery that the leader has gathered before this entry must be refused, even if no unit gets another timer.
@@ -542,14 +543,14 @@ export class Timers implements LargeStateTable, CommandHandler<typeof DELAY_COMM
     for (const { batch, dueMs, parts } of units) {
       const head = parts[0]?.reference;
       const isOfDeletedTopic = head !== undefined && topics.withId(head.topicId) === undefined;
-      if (isOfDeletedTopic && featureLevel >= LevelOf.movedTimers) {
+      if (isOfDeletedTopic && featureLevel >= LevelOf.relocatedTimers) {
         for (const { reference } of parts) this.#drop(reference, batch);
         continue;
       }
 
       if (head === undefined || (head.attempts === 0 && head.position !== batch)) {
-        this.cancelled.move(batch, parts);
-        for (const { reference, first } of parts) jobKeys.moved(batch, first, reference);
+        this.cancelled.relocate(batch, parts);
+        for (const { reference, first } of parts) jobKeys.relocated(batch, first, reference);
       }
       for (const { reference, at } of parts) this.#waitAsReference(reference, at, dueMs, entry);
     }

@@ -211,7 +211,7 @@ export class Producers {
   outlasts(state: ProducerState, entries: number, logTimeMs: number): boolean {
     if (state.isExpired(logTimeMs)) return false;
 
-    // Each entry takes at most one free place or evicts one older state. Every use after this state's last one may have
+    // Each entry takes at most one free row or evicts one older state. Every use after this state's last one may have
     // made another state newer.
     const older = this.#size - 1 - (this.#uses - state.use);
     return entries <= StateLimits.maxProducerStates - this.#size + Math.max(0, older);

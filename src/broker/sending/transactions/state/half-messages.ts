@@ -98,7 +98,7 @@ export class HalfMessages {
   }
 
   /**
-   * A producer group may have as many half messages as there are free places: one group alone fills half of the table,
+   * A producer group may have as many half messages as there are free rows: one group alone fills half of the table,
    * two fill a third each. So a group that never answers leaves capacity for the others, without fixed shares.
    */
   hasCapacityFor(producerGroup: string): boolean {

@@ -21,7 +21,7 @@ export interface Waitlist {
 }
 
 /** The state of a half message with a key, in snapshots. `outside`: it has not joined its waitlist. */
-const Place = { outside: 0, undecided: 1, held: 2 } as const;
+const Standing = { outside: 0, undecided: 1, held: 2 } as const;
 const COLUMNS = 3;
 
 interface OfTopic {
@@ -127,7 +127,7 @@ export class Waitlists {
   }
 
   /**
-   * Rows [transaction, hash, place] of 8 bytes a number: one for each half message with a key. A waitlist is written
+   * Rows [transaction, hash, standing] of 8 bytes a number: one for each half message with a key. A waitlist is written
    * where the table has its first message, so the bytes do not depend on the order in which a replica has made its
    * waitlists.
    */
@@ -137,10 +137,10 @@ export class Waitlists {
       if (budget.shouldYield(1)) yield;
       if (half.keyHash === undefined) continue;
 
-      if (half.isWaitlisted !== true) rows.push(half.transaction, half.keyHash, Place.outside);
+      if (half.isWaitlisted !== true) rows.push(half.transaction, half.keyHash, Standing.outside);
       else if (this.firstFor(half) === half) {
         for (const { transaction, isHeld } of this.ofKey(half)?.halves ?? [])
-          rows.push(transaction, half.keyHash, isHeld === true ? Place.held : Place.undecided);
+          rows.push(transaction, half.keyHash, isHeld === true ? Standing.held : Standing.undecided);
       }
     }
     return new Uint8Array(Float64Array.from(rows).buffer);
@@ -152,8 +152,8 @@ export class Waitlists {
     for (let at = 0; at < rows.length; at += COLUMNS) {
       const half = halfMessages.get(rows[at] as number) as HalfMessage;
       half.keyHash = rows[at + 1];
-      if (rows[at + 2] !== Place.outside) this.join(half);
-      if (rows[at + 2] === Place.held) this.hold(half);
+      if (rows[at + 2] !== Standing.outside) this.join(half);
+      if (rows[at + 2] === Standing.held) this.hold(half);
     }
   }
 

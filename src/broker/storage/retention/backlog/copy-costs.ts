@@ -15,7 +15,7 @@ import { COPIED_SHARES, type Reach } from '../plan.ts';
 import { growthOf } from '../relocation/copier.ts';
 import { copyBytesOf, maxSlicesIn, type Need, needInQueue, referenceCountOf } from '../relocation/needs.ts';
 import { offsetsOf } from '../state/segments.ts';
-import { BacklogParts, firstUncopied } from './parts.ts';
+import { BacklogSections, firstUncopied } from './sections.ts';
 import type { KeptOffsets } from './state/backlogs.ts';
 
 /** As many as are copied together: references among them that point at one batch share its copy. */
@@ -57,7 +57,8 @@ export interface Survey {
   /** For each topic, the share that its backlog takes of the bytes or the units that the copies may have at most. */
   readonly shares: ReadonlyMap<TopicState, number>;
   /**
-   * Space that the copies may take beyond what they replace: first copies need references, and parts are copied early.
+   * Space that the copies may take beyond what they replace: first copies need references, and sections are copied
+   * early.
    */
   readonly growthBytes: number;
   /** The gaps that a trim would make first. All figures leave out the messages in them, as far as the copies would. */
@@ -103,7 +104,7 @@ export class CopyCosts {
   }
 
   /**
-   * Measures a reach for each place up to `upTo`. Each adds the cost of its span to that of the earlier ones: the
+   * Measures a reach for each trim point up to `upTo`. Each adds the cost of its span to that of the earlier ones: the
    * copies of earlier trims that lie there, and the messages that have no copy yet.
    */
   async survey(kept: KeptOffsets, upTo: number, { erases, unpaidBytes }: SurveyTerms): Promise<Survey> {
@@ -114,17 +115,17 @@ export class CopyCosts {
     const total = { copyBytes: 0, units: 0, hasSharedBatches: false };
     const gaps = await this.#gaps.plan(kept, upTo);
     const survey = { reaches, shares, growthBytes: 0, gaps };
-    const parts = new BacklogParts(state, kept, (queue) => gapsOf(queue, gaps));
+    const sections = new BacklogSections(state, kept, (queue) => gapsOf(queue, gaps));
     /** @returns whether all copies so far fit */
     const add = ({ topic }: QueueState, { bytes, units, batches = 0, hasSharedBatches = false }: Cost): boolean => {
       shares.set(topic, (shares.get(topic) ?? 0) + Math.max(bytes / maxBytes, units / StateLimits.maxRetainedUnits));
       total.copyBytes += bytes;
       total.hasSharedBatches ||= hasSharedBatches;
       total.units += units;
-      survey.growthBytes += growthOf(batches, 0) + parts.earlyShare * bytes;
+      survey.growthBytes += growthOf(batches, 0) + sections.earlyShare * bytes;
       return total.copyBytes <= maxBytes && (units === 0 || total.units <= StateLimits.maxRetainedUnits);
     };
-    const copies = await this.#copiesBySegment(kept, gaps, parts, erases, (queue, units) =>
+    const copies = await this.#copiesBySegment(kept, gaps, sections, erases, (queue, units) =>
       add(queue, { bytes: 0, units }),
     );
     const surveyed = new Map<QueueState, number>();
@@ -140,7 +141,7 @@ export class CopyCosts {
         if (queue === undefined || !kept.has(queue)) continue;
         const from = surveyed.get(queue) ?? firstUncopied(queue, kept.get(queue) as number);
         if (from >= end) continue;
-        const cost = await this.#ofRange(queue, from, end, parts.endOf(queue, end), gapsOf(queue, gaps), erases);
+        const cost = await this.#ofRange(queue, from, end, sections.endOf(queue, end), gapsOf(queue, gaps), erases);
         surveyed.set(queue, cost.end);
         if (!add(queue, cost)) return survey;
       }
@@ -154,12 +155,13 @@ export class CopyCosts {
   /**
    * Measures the copies that earlier trims have made of the backlogs: a trim that deletes them must copy them again.
    * @param count called for each queue with the number of its retained units that are still needed
-   * @returns by the place at which their span begins, then by queue: the bytes of earlier copies that are still needed
+   * @returns by the trim point at which their span begins, then by queue: the bytes of earlier copies that are still
+   * needed
    */
   async #copiesBySegment(
     kept: KeptOffsets,
     planned: PlannedGaps,
-    parts: BacklogParts,
+    sections: BacklogSections,
     erases: boolean,
     count: (queue: QueueState, units: number) => void,
   ): Promise<Map<number, Map<QueueState, Cost>>> {
@@ -173,11 +175,11 @@ export class CopyCosts {
       const units = retained.unitsFrom(from);
       const needed = gaps.length === 0 ? units : units.filter((unit) => !gaps.covers(unit.baseOffset, unit.count));
       if (needed.length > 0) count(queue, needed.length);
-      const positions = parts.positionsOf(queue, units);
+      const positions = sections.positionsOf(queue, units);
       for (const [at, unit] of units.entries()) {
         const { position, sizeBytes } = unit;
         const before = units[at - 1];
-        const base = state.segments.placeOf(positions[at] as number);
+        const base = state.segments.trimPointOf(positions[at] as number);
         const queues = bySegment.get(base) ?? new Map<QueueState, Cost>();
         const hasGaps = gaps.firstFrom(unit.baseOffset) < endOf(unit);
         // Retries and dead letters may share a copy with messages that they no longer need.

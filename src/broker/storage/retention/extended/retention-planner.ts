@@ -5,7 +5,7 @@ import type { LongerRetention } from '../../../../protocol/operations/retentions
 import type { QueueState, TopicState } from '../../../admin/topics/state/topics.ts';
 import type { BrokerContext } from '../../../context.ts';
 import type { WaitingReferences, WaitingUnit } from '../../../sending/delay/waiting-references.ts';
-import { type BacklogParts, firstUncopied, positionsOf } from '../backlog/parts.ts';
+import { type BacklogSections, firstUncopied, positionsOf } from '../backlog/sections.ts';
 import type { KeptOffsets } from '../backlog/state/backlogs.ts';
 import { copyBytesOf, inEntries, maxSlicesIn, type Need, needInQueue } from '../relocation/needs.ts';
 import type { Offsets } from '../state/segments.ts';
@@ -66,7 +66,7 @@ export interface RetentionPlan {
 }
 
 /** The plan of one retention, or of one unread topic. */
-interface Part extends Period, Pick<RetentionPlan, 'bytes' | 'surplusBytes' | 'queues'> {
+interface Subplan extends Period, Pick<RetentionPlan, 'bytes' | 'surplusBytes' | 'queues'> {
   readonly ranges: readonly QueueRange[];
   readonly units: number;
 }
@@ -152,27 +152,27 @@ export class RetentionPlanner {
     const queues: QueuePlan[] = [];
     const periods = new Map<QueueState, Period>();
     let { maxUnits } = room;
-    const add = (part: Part): void => {
-      for (const { queue } of part.ranges) periods.set(queue, part);
-      for (const queue of part.queues) queues.push(queue);
-      maxUnits -= part.units;
+    const add = (subplan: Subplan): void => {
+      for (const { queue } of subplan.ranges) periods.set(queue, subplan);
+      for (const queue of subplan.queues) queues.push(queue);
+      maxUnits -= subplan.units;
     };
 
     for (const retention of state.retentions.inForce()) {
       const topics = byRetention.get(retention);
       if (topics === undefined) continue;
 
-      const part = await this.#planOne(retention, await this.#rangesIn(topics, ends), position, maxUnits);
-      add(part);
-      sums.bytes += part.bytes;
-      sums.surplusBytes += part.surplusBytes;
-      if (isResultsTopic(retention.name)) sums.resultBytes += part.bytes;
+      const subplan = await this.#planOne(retention, await this.#rangesIn(topics, ends), position, maxUnits);
+      add(subplan);
+      sums.bytes += subplan.bytes;
+      sums.surplusBytes += subplan.surplusBytes;
+      if (isResultsTopic(retention.name)) sums.resultBytes += subplan.bytes;
     }
 
     const unread = byRetention.get(UNREAD_TOPICS) ?? [];
-    for await (const part of this.#planUnread(unread, ends, position, { ...room, maxUnits })) {
-      add(part);
-      sums.unreadBytes += part.bytes;
+    for await (const subplan of this.#planUnread(unread, ends, position, { ...room, maxUnits })) {
+      add(subplan);
+      sums.unreadBytes += subplan.bytes;
     }
     return { ...sums, queues, periods };
   }
@@ -199,7 +199,14 @@ export class RetentionPlanner {
         const to = ends.get(topic.id)?.[queue.queueId] ?? queue.logMinOffset;
         const skippedTo = Math.min(to, queue.retained?.begin ?? 0);
         const copies = queue.retained?.units.slice() ?? [];
-        ranges.push({ queue, from, to, skippedTo, copies, positions: positionsOf(copies, this.#partLengthIn(queue)) });
+        ranges.push({
+          queue,
+          from,
+          to,
+          skippedTo,
+          copies,
+          positions: positionsOf(copies, this.#sectionLengthIn(queue)),
+        });
         if (scheduler.shouldYield(1 + copies.length)) await scheduler.pause('background');
       }
     }
@@ -208,9 +215,9 @@ export class RetentionPlanner {
 
   /**
    * Each trim makes a run for each queue, and a year has thousands of trims. So short runs are joined as those of
-   * backlogs are (`../backlog/parts.ts`), until they are full.
+   * backlogs are (`../backlog/sections.ts`), until they are full.
    */
-  #partLengthIn({ retained, topic }: QueueState): number {
+  #sectionLengthIn({ retained, topic }: QueueState): number {
     const limits = runLimitsOf(topic, this.#context.state);
     if (retained === null || Number.isFinite(limits.spanMs)) return 1;
     return 2 ** Math.floor(Math.log2(messagesPerRun(retained, limits)));
@@ -223,7 +230,7 @@ export class RetentionPlanner {
   *withBacklogs(
     plan: RetentionPlan,
     kept: KeptOffsets,
-    parts: BacklogParts,
+    sections: BacklogSections,
     position: number,
     expired: number,
   ): Task<RetentionPlan> {
@@ -234,9 +241,9 @@ export class RetentionPlanner {
       const extended = queues.get(queue);
       const end = ends.get(queue.topic.id)?.[queue.queueId] ?? queue.logMinOffset;
       const from = Math.min(firstUncopied(queue, keptFrom), extended?.from ?? end);
-      const to = from < end ? parts.endOf(queue, end) : end;
+      const to = from < end ? sections.endOf(queue, end) : end;
       const copies = queue.retained?.unitsFrom(Math.min(keptFrom, extended?.again[0]?.baseOffset ?? keptFrom)) ?? [];
-      const positions = parts.positionsOf(queue, copies);
+      const positions = sections.positionsOf(queue, copies);
       const again = copies.filter((_, at) => (positions[at] as number) < position);
       if (again.length > 0 || from < to) queues.set(queue, { queue, again, from, to });
       if (scheduler.shouldYield(1 + copies.length)) yield;
@@ -252,14 +259,14 @@ export class RetentionPlanner {
     ranges: readonly QueueRange[],
     position: number,
     maxUnits: number,
-  ): Promise<Part> {
+  ): Promise<Subplan> {
     const oldestMs = Math.max(0, this.#context.replica.logTimeMs() - retentionMs);
     const weighed = await this.#weigh(ranges, position, oldestMs);
     const chosen = await this.#choose(weighed, { maxBytes, maxUnits });
     const wanted = await this.#choose(weighed, { maxBytes, maxUnits: Number.POSITIVE_INFINITY });
 
     const wantedMs = isResultsTopic(name) && wanted.bytes >= maxBytes ? oldestMs : Math.max(wanted.sinceMs, oldestMs);
-    return this.#partOf(weighed, chosen, position, wantedMs);
+    return this.#subplanOf(weighed, chosen, position, wantedMs);
   }
 
   /**
@@ -272,7 +279,7 @@ export class RetentionPlanner {
     ends: Offsets,
     position: number,
     { maxUnits, unreadBytes }: RetentionRoom,
-  ): AsyncGenerator<Part> {
+  ): AsyncGenerator<Subplan> {
     const all: (Weighed & { readonly laterBytes: number })[] = [];
     for (const topic of topics) {
       const ranges = await this.#rangesIn([topic], ends);
@@ -288,9 +295,9 @@ export class RetentionPlanner {
     let leftUnits = maxUnits;
     for (const weighed of all.sort((a, b) => a.quota.bytes - b.quota.bytes)) {
       const limits = { maxBytes: share - weighed.laterBytes, maxUnits: leftUnits, isStrict: true };
-      const part = await this.#partOf(weighed, await this.#choose(weighed, limits), position, 0);
-      leftUnits -= part.units;
-      yield part;
+      const subplan = await this.#subplanOf(weighed, await this.#choose(weighed, limits), position, 0);
+      leftUnits -= subplan.units;
+      yield subplan;
     }
   }
 
@@ -358,12 +365,12 @@ export class RetentionPlanner {
   }
 
   /** Finds the copies that keep the chosen messages. */
-  async #partOf(
+  async #subplanOf(
     { ranges, oldestMs, quota }: Weighed,
     chosen: Choice,
     position: number,
     wantedMs: number,
-  ): Promise<Part> {
+  ): Promise<Subplan> {
     const { scheduler } = this.#context;
     const sinceMs = Math.max(chosen.sinceMs, oldestMs);
     const queues: QueuePlan[] = [];

@@ -28,7 +28,7 @@ export class GapPlanner {
     this.#context = context;
   }
 
-  /** @param upTo the last place before which messages may be deleted */
+  /** @param upTo the last trim point before which messages may be deleted */
   async plan(kept: KeptOffsets, upTo: number): Promise<PlannedGaps> {
     const { scheduler, state } = this.#context;
     const ends = await scheduler.run(state.segments.offsetsAt(upTo, scheduler), { priority: 'background' });

@@ -12,7 +12,7 @@ import { copyBytesOf, isNeeded, type Need, needOfTimer } from './needs.ts';
 
 /** Decoding and noting the references of so many units takes about 3 ms. */
 const UNITS_PER_READ = 2_048;
-/** Maximum number of units that one round moves, since all of them are in memory. */
+/** Maximum number of units that one round relocates, since all of them are in memory. */
 const UNITS_PER_ROUND = 16_384;
 /** Messages that are due within this time are not relocated. The trim waits for their delivery. */
 const DUE_SOON_MS = 2_000;
@@ -57,7 +57,7 @@ interface Found {
  * references in queues. `../trim-costs.ts` asks for the size of their copies, and `relocation.ts` for the items to
  * copy. The event loop can run other work between reads.
  *
- * A timer before the trim is *moved*: a new one at the log's head replaces it. A reference in a queue cannot be
+ * A timer before the trim is *relocated*: a new one at the log's head replaces it. A reference in a queue cannot be
  * changed, so its batch is copied *under its name*, the position at which it was stored first
  * (`state/relocated-batches.ts`).
  */
@@ -173,8 +173,8 @@ export class RelocationScan {
 
   /**
    * Hands the wheel's timers before the trim to `move`, in rounds. A round of far buckets has each bucket's pending
-   * timers in order and omits none, so apply can record them as moved by one position. Near buckets may have timers
-   * that are due soon, which are left out. So their moved timers need a row each.
+   * timers in order and omits none, so apply can record them as relocated by one position. Near buckets may have timers
+   * that are due soon, which are left out. So their relocated timers need a row each.
    * @returns false if timers were left out
    */
   async timers(move: (timers: readonly RelocatedUnit[], isNear: boolean) => Promise<void>): Promise<boolean> {
@@ -278,7 +278,7 @@ export class RelocationScan {
     await flush();
   }
 
-  /** A timer of a deleted topic needs no copy of its batch: apply drops it when it is moved. */
+  /** A timer of a deleted topic needs no copy of its batch: apply drops it when it is relocated. */
   #isOfDeletedTopic({ topicId }: DeliveryReference): boolean {
     return this.#context.state.topics.withId(topicId) === undefined;
   }
@@ -294,8 +294,8 @@ export class RelocationScan {
   }
 
   /**
-   * The cancelled messages that a move of this timer leaves out. Such a timer takes its batch wherever that lies:
-   * otherwise the two could be moved by different trims for ever.
+   * The cancelled messages that a relocation of this timer leaves out. Such a timer takes its batch wherever that lies:
+   * otherwise the two could be relocated by different trims for ever.
    */
   #cancelledIn(reference: DeliveryReference): readonly number[] | undefined {
     const { relocated, timers } = this.#context.state;

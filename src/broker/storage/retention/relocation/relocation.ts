@@ -8,7 +8,7 @@ import type { WaitingReferences } from '../../../sending/delay/waiting-reference
 import type { DeliveryReference } from '../../../sending/references/state/delivery.ts';
 import type { HalfMessage } from '../../../sending/transactions/state/half-messages.ts';
 import { LetterReasons } from '../../../streams/retries/letter-reasons.ts';
-import { BacklogParts } from '../backlog/parts.ts';
+import { BacklogSections } from '../backlog/sections.ts';
 import type { KeptOffsets } from '../backlog/state/backlogs.ts';
 import {
   abandoned,
@@ -39,8 +39,8 @@ export interface RelocationOrder {
   readonly unreadBytes: number;
 }
 
-/** The fields and references of a command that moves waiting units. */
-interface Moved {
+/** The fields and references of a command that relocates waiting units. */
+interface RelocationFields {
   readonly units: number[];
   readonly slices: number[];
   readonly references: DeliveryReference[];
@@ -201,8 +201,8 @@ export class Relocation {
     const { trim, copies, kept, gaps } = this.#order;
     const { position, queuesFrom } = trim;
     if (copies.backlogUnits === 0) return plan;
-    const parts = new BacklogParts(this.#context.state, kept, (queue) => gapsOf(queue, gaps));
-    return this.#context.scheduler.run(this.#planner.withBacklogs(plan, kept, parts, position, queuesFrom), {
+    const sections = new BacklogSections(this.#context.state, kept, (queue) => gapsOf(queue, gaps));
+    return this.#context.scheduler.run(this.#planner.withBacklogs(plan, kept, sections, position, queuesFrom), {
       priority: 'background',
     });
   }
@@ -310,20 +310,20 @@ export class Relocation {
   }
 
   /** Copies the batches that go with these timers. @returns the fields of the command that replaces the timers */
-  async #copyUnits(waiting: readonly RelocatedUnit[]): Promise<Moved> {
+  async #copyUnits(waiting: readonly RelocatedUnit[]): Promise<RelocationFields> {
     const needs = waiting.filter((unit) => unit.takesBatch && isNeeded(unit));
     const copies = await this.#copier.copyNeeded(needs, this.#order.erases);
-    const moved: Moved = { units: [], slices: [], references: [] };
+    const fields: RelocationFields = { units: [], slices: [], references: [] };
 
     for (const [i, unit] of waiting.entries()) {
-      moved.units.push(unit.position, unit.reference.position, unit.dueMs);
+      fields.units.push(unit.position, unit.reference.position, unit.dueMs);
       const parts = unit.takesBatch ? (copies.get(unit) ?? []) : [{ reference: unit.reference, skipped: 0 }];
       for (const { reference, skipped } of parts) {
-        moved.slices.push(i, skipped);
-        moved.references.push({ ...reference, bucket: bucketOf(unit.dueMs) });
+        fields.slices.push(i, skipped);
+        fields.references.push({ ...reference, bucket: bucketOf(unit.dueMs) });
       }
     }
-    return moved;
+    return fields;
   }
 
   /** Copies some of the batches that references point at, and records where the copies are. */

@@ -45,7 +45,8 @@ interface Effect {
 
 const DONE: CommandResult = { error: 0, results: [] };
 /**
- * The place before which queues lose their messages. It can lie after the log's new start (`Extent` in `../plan.ts`).
+ * The trim point before which queues lose their messages. It can lie after the log's new start (`Extent` in
+ * `../plan.ts`).
  */
 const expiredOf = (command: TrimCommand): number => ('expired' in command ? command.expired : command.position);
 
@@ -98,7 +99,7 @@ export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
     this.#prepared = null;
 
     // The log before `position` was referred to after the proposal.
-    if (!this.#isAllowed(command) || this.#hasLostPlace(command)) return refused('NOT_READY');
+    if (!this.#isAllowed(command) || this.#hasLostTrimPoint(command)) return refused('NOT_READY');
     // A second proposal of the same trim, or one of an earlier leader, finds nothing to do.
     if (!segments.isStart(position)) return DONE;
 
@@ -130,10 +131,10 @@ export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
   }
 
   /**
-   * Whether a place of the trim was merged away (`merging.ts`) after the leader's plan. The trim cannot use another
-   * place, because its copies were made for this one.
+   * Whether one of the command's trim points was merged away (`merging.ts`) after the leader's plan. The trim cannot
+   * use another trim point, because its copies were made for this one.
    */
-  #hasLostPlace(command: TrimCommand): boolean {
+  #hasLostTrimPoint(command: TrimCommand): boolean {
     const { segments } = this.#tables;
     const isMerged = (position: number): boolean => segments.bases.includes(position) && !segments.isStart(position);
     return isMerged(command.position) || isMerged(expiredOf(command));

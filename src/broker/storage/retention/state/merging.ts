@@ -1,6 +1,7 @@
 /**
- * `segments.ts` limits the number of places at which the log can be trimmed, and this file chooses the place to give
- * up. The log between two places is a *span*, and a trim deletes whole spans. So the spans should stay equally small.
+ * `segments.ts` limits the number of trim points of the log, and this file chooses the one to give
+ * up. The log between two trim points is a *span*, and a trim deletes whole spans. So the spans should stay equally
+ * small.
  */
 
 export interface Span {
@@ -14,7 +15,7 @@ export interface Span {
 }
 
 /**
- * Among 64 spans (`StateLimits.maxTrimPlaces`), there are always two neighbours whose shares of `entryBytes` and of
+ * Among 64 spans (`StateLimits.maxTrimPoints`), there are always two neighbours whose shares of `entryBytes` and of
  * `logBytes` add up to about this or less.
  */
 const SMALL_SHARE = 1 / 16;
@@ -22,7 +23,7 @@ const SMALL_SHARE = 1 / 16;
 /**
  * Finds the two neighbouring spans with the smallest share of the log. Both sizes count. By `entryBytes` alone, quiet
  * days would become one span, because a quiet log is mostly padding. By `logBytes` alone, a busy time would get no more
- * places than the same length of padding, although a trim frees far more space there.
+ * trim points than the same length of padding, although a trim frees far more space there.
  * @param spans at least two
  * @param maxMs a pair that lasts longer is taken only if no shorter one is small: its oldest messages could not be
  * deleted before its newest are old enough
@@ -41,9 +42,9 @@ export function smallestPair(spans: readonly Span[], maxMs: number): number {
 }
 
 /**
- * Each place lists the next offset of every queue that has grown since the place before. This joins the lists of two
- * places that are merged. Both lists and the result are flat pairs [queueKey(), next offset], ascending by key. For a
- * queue in both lists, the later offset counts.
+ * Each trim point lists the next offset of every queue that has grown since the trim point before. This joins the lists
+ * of two trim points that are merged. Both lists and the result are flat pairs [queueKey(), next offset], ascending by
+ * key. For a queue in both lists, the later offset counts.
  */
 export function mergedOffsets(earlier: readonly number[], later: readonly number[]): number[] {
   const merged: number[] = [];

@@ -16,16 +16,17 @@ import { mergedOffsets, type Span, smallestPair } from './merging.ts';
 import { segmentMsOf } from './periods.ts';
 
 /**
- * A log from before feature level 10 can have thousands of places. It loses them gradually, so that no turn gets long.
+ * A log from before feature level 10 can have thousands of trim points. It loses them gradually, so that no turn gets
+ * long.
  */
 const MAX_MERGES_PER_SEGMENT = 2;
 
-/** A place at which the log can be trimmed: the start of a segment, with the state of the queues there. */
+/** A point at which the log can be trimmed: the start of a segment, with the state of the queues there. */
 export interface SegmentStart {
   readonly position: number;
   /** Log time of the last entry before it: the newest of all earlier segments. */
   readonly logTimeMs: number;
-  /** Size of the entries since the place before. Entries below feature level 10 are not counted. */
+  /** Size of the entries since the trim point before. Entries below feature level 10 are not counted. */
   readonly entryBytes: number;
   /**
    * A PackedStart. Over days and many queues these are millions of numbers; kept packed, they need not be packed again
@@ -34,7 +35,7 @@ export interface SegmentStart {
   readonly packed: Uint8Array;
 }
 
-/** `offsets`: pairs [queue key, next offset] of the queues that grew since the place before; by key, ascending. */
+/** `offsets`: pairs [queue key, next offset] of the queues that grew since the trim point before; by key, ascending. */
 export type PackedStart = readonly [position: number, logTimeMs: number, offsets: readonly number[]];
 
 /** Offsets by queue id. */
@@ -51,28 +52,30 @@ interface Tables extends Pick<StateContext, 'featureLevel' | 'setting'> {
 }
 
 /**
- * Records the *places* at which the log may be trimmed, and each queue's first offset after such a trim.
+ * Records the *trim points*, at which the log may be trimmed, and each queue's first offset after such a trim.
  *
- * The start of each new segment is a place. It lists the queues that have grown since the previous place, with their
- * next offsets. Applying these lists in order up to a place gives every queue's next offset there, which is the first
- * offset whose batch is in that segment or later.
+ * The start of each new segment is a trim point. It lists the queues that have grown since the previous trim point,
+ * with their next offsets. Applying these lists in order up to a trim point gives every queue's next offset there,
+ * which is the first offset whose batch is in that segment or later.
  *
- * A replica keeps a snapshot for each place, and each snapshot has all lists. So from feature level 10 on, the number
- * of places is limited: beyond it, one is merged into the next (`merging.ts`). All replicas merge the same places.
+ * A replica keeps a snapshot for each trim point, and each snapshot has all lists. So from feature level 10 on, the
+ * number of trim points is limited: beyond it, one is merged into the next (`merging.ts`). All replicas merge the same
+ * trim points.
  */
 export class Segments {
   /**
-   * The part of the state that feature level 10 added: [entry bytes since the last place, those of each place, bases].
+   * The part of the state that feature level 10 added: [entry bytes since the last trim point, those of each trim
+   * point, bases].
    */
   readonly spans: StateTable = {
     name: 'spans',
-    level: LevelOf.boundedPlaces,
+    level: LevelOf.boundedTrimPoints,
     clear: (): void => this.clear(),
     pack: (): unknown => [this.#entryBytes, this.#starts.map(({ entryBytes }) => entryBytes), this.#bases],
     unpack: (packed: unknown): void => {
-      const [sinceLast, ofPlaces, bases] = packed as [number, number[], number[]];
+      const [sinceLast, ofPoints, bases] = packed as [number, number[], number[]];
       this.#entryBytes = sinceLast;
-      this.#starts = this.#starts.map((start, at) => ({ ...start, entryBytes: ofPlaces[at] as number }));
+      this.#starts = this.#starts.map((start, at) => ({ ...start, entryBytes: ofPoints[at] as number }));
       this.#bases = bases;
     },
   };
@@ -90,7 +93,7 @@ export class Segments {
   readonly #tables: Tables;
   #starts: SegmentStart[] = [];
   #bases: number[] = [];
-  /** Size of the entries since the last place. */
+  /** Size of the entries since the last trim point. */
   #entryBytes = 0;
   /**
    * Result of prepareTrim(). It is valid for any entry while the log's start and the last segment start that it read
@@ -118,12 +121,12 @@ export class Segments {
     this.deletedUntilMs = 0;
   }
 
-  /** The places after the log's start, ascending. */
+  /** The trim points after the log's start, ascending. */
   get starts(): readonly SegmentStart[] {
     return this.#starts;
   }
 
-  /** The starts of all segments after the log's start, ascending, whether they are still places or not. */
+  /** The starts of all segments after the log's start, ascending, whether they are still trim points or not. */
   get bases(): readonly number[] {
     return this.#bases;
   }
@@ -135,8 +138,8 @@ export class Segments {
     return greatestUpTo(this.#bases, position) ?? this.startPosition;
   }
 
-  /** The last place at or before a retained position, or else the log's start. */
-  placeOf(position: number): number {
+  /** The last trim point at or before a retained position, or else the log's start. */
+  trimPointOf(position: number): number {
     return this.#starts.findLast((start) => start.position <= position)?.position ?? this.startPosition;
   }
 
@@ -152,7 +155,7 @@ export class Segments {
 
   /** Counts an entry that is being applied. */
   grow(entryBytes: number): void {
-    if (this.#tables.featureLevel >= LevelOf.boundedPlaces) this.#entryBytes += entryBytes;
+    if (this.#tables.featureLevel >= LevelOf.boundedTrimPoints) this.#entryBytes += entryBytes;
   }
 
   /** Call it after each entry. */
@@ -162,8 +165,8 @@ export class Segments {
   }
 
   /**
-   * Records the start of a segment as a place. Safe to repeat.
-   * @returns whether an earlier place was merged away to make room
+   * Records the start of a segment as a trim point. Safe to repeat.
+   * @returns whether an earlier trim point was merged away to make room
    */
   note(position: number, logTimeMs: number): boolean {
     const last = this.#starts.at(-1);
@@ -181,7 +184,7 @@ export class Segments {
     this.#bases.push(position);
     this.#entryBytes = 0;
     const surplus =
-      this.#tables.featureLevel < LevelOf.boundedPlaces ? 0 : this.#starts.length - StateLimits.maxTrimPlaces;
+      this.#tables.featureLevel < LevelOf.boundedTrimPoints ? 0 : this.#starts.length - StateLimits.maxTrimPoints;
     for (let left = Math.min(surplus, MAX_MERGES_PER_SEGMENT); left > 0; left--) this.#merge();
     return surplus > 0;
   }
@@ -207,12 +210,12 @@ export class Segments {
     );
   }
 
-  /** Whether the log may be trimmed to this position: it must be a place that is neither removed nor merged. */
+  /** Whether the log may be trimmed to this position: it must be a trim point that is neither removed nor merged. */
   isStart(position: number): boolean {
     return this.#starts.some((start) => start.position === position);
   }
 
-  /** Does the long work of trim() and trimRelocated(): a trim can remove many places with 100,000 queues each. */
+  /** Does the long work of trim() and trimRelocated(): a trim can remove many trim points with 100,000 queues each. */
   *prepareTrim(position: number, expired: number, budget: Budget): Task {
     const prepared = [];
     for (const end of new Set([Math.min(position, expired), expired])) {
@@ -319,7 +322,7 @@ export class Segments {
     const length = from.list();
     this.startPosition = from.value<number>();
     from.rows<PackedStart>((starts) => this.#starts.push(...starts.map((start) => startOf(start, 0))), length - 1);
-    // Without `spans`, the state is of a level at which every segment is a place.
+    // Without `spans`, the state is of a level at which every segment is a trim point.
     this.#bases = this.#starts.map(({ position }) => position);
   }
 }
@@ -330,7 +333,7 @@ function startOf(start: PackedStart, entryBytes: number): SegmentStart {
   return { position, logTimeMs, entryBytes, packed: new Uint8Array(plainPackr.pack(start)) };
 }
 
-/** Pairs [queue key, next offset] of the queues that grew between the place before and this one. */
+/** Pairs [queue key, next offset] of the queues that grew between the trim point before and this one. */
 export function offsetsOf({ packed }: SegmentStart): readonly number[] {
   return (plainPackr.unpack(packed) as PackedStart)[2];
 }

@@ -397,7 +397,7 @@ export class Groups {
       const isUndone = offset !== undefined && offset < (this.#tables.topics.queue(topicId, queueId)?.nextOffset ?? 0);
       if (owner !== memberName || !isUndone) continue;
 
-      if (hangs) this.hangCounts.note(groupName, key, offset);
+      if (hangs) this.hangCounts.record(groupName, key, offset);
       else this.deathCounts.died(groupName, key, offset);
     }
 

@@ -26,7 +26,7 @@ export class HangCounts implements StateTable {
   /** Oldest first: the order is part of the state. */
   readonly #counts = new Map<string, HangCount>();
 
-  note(group: string, key: number, offset: number): void {
+  record(group: string, key: number, offset: number): void {
     const id = idOf(group, key);
     const owners = this.owners(group, key, offset) + 1;
     this.#counts.delete(id);

@@ -204,7 +204,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
         return this.#sendBack(command, entry, placed);
       case 'deadLetterMark':
       case 'deadLetterRemove':
-        return this.#note(command, entry.logTimeMs);
+        return this.#setMarks(command, entry.logTimeMs);
     }
   }
 
@@ -438,7 +438,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
 
   /** @param offset of a letter that is dead, and for which there is room */
   markRetried(group: string, offset: number, logTimeMs: number): void {
-    this.#note({ type: 'deadLetterMark', group, offsets: [offset] }, logTimeMs);
+    this.#setMarks({ type: 'deadLetterMark', group, offsets: [offset] }, logTimeMs);
   }
 
   #lettersOf(group: string): QueueState | undefined {
@@ -488,7 +488,10 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   }
 
   /** Sets the marks of dead letters. The results are an error number for each offset. */
-  #note({ type, group, offsets }: CommandOf<'deadLetterMark' | 'deadLetterRemove'>, logTimeMs: number): CommandResult {
+  #setMarks(
+    { type, group, offsets }: CommandOf<'deadLetterMark' | 'deadLetterRemove'>,
+    logTimeMs: number,
+  ): CommandResult {
     const queue = this.#lettersOf(group);
     if (queue === undefined) return refused('GROUP_NOT_FOUND');
 

@@ -320,7 +320,7 @@ describe('messages that failed in scattered order, in the files', () => {
       entry.subarray(position % entry.length).subarray(0, sizeBytes);
     // A batch index has about 5 KB.
     const batchIndexes = new BatchIndexes(read, 12_000);
-    for (const i of range(0, 4)) batchIndexes.note(i * entry.length, entry);
+    for (const i of range(0, 4)) batchIndexes.record(i * entry.length, entry);
     const singles = await Promise.all(range(0, 4).map((i) => batchIndexes.single(i * entry.length, 3)));
     expect(singles.map((single) => single !== null)).toEqual([false, false, true, true]);
   });

@@ -17,7 +17,7 @@ import type { Command } from '../../../../../src/broker/state/commands.ts';
 import type { BrokerStateMachine } from '../../../../../src/broker/state/state-machine.ts';
 import { Segments } from '../../../../../src/broker/storage/retention/state/segments.ts';
 
-const { maxTrimPlaces } = StateLimits;
+const { maxTrimPoints } = StateLimits;
 const HOUR_MS = 3_600_000;
 const trimTo = (position: number, expired = position): Command => ({
   type: 'trim',
@@ -49,7 +49,7 @@ test('each place that is left has the offsets of its time, also in a replica tha
         for (const each of at < 80 ? [state] : [state, restored]) fill(each, entryBytes, queueIds);
         return queuesOf(state).map(({ nextOffset }) => nextOffset);
       });
-      expect(state.trimPlaces()).toHaveLength(maxTrimPlaces);
+      expect(state.trimPlaces()).toHaveLength(maxTrimPoints);
       expect(Buffer.compare(restored.snapshot(), state.snapshot())).toBe(0);
       for (const place of state.trimPlaces()) {
         const found = atOnce(state.segments.offsetsAt(place, NO_LIMIT));
@@ -86,9 +86,9 @@ test('after a peak, quiet days keep their places, so that the first does not wai
     featureLevel: FEATURE_LEVELS.v14,
     setting: () => 72 * HOUR_MS,
   });
-  const timesMs = [...times(maxTrimPlaces, () => NOW_MS), ...times(16, (at) => NOW_MS + (at + 1) * 9 * HOUR_MS)];
+  const timesMs = [...times(maxTrimPoints, () => NOW_MS), ...times(16, (at) => NOW_MS + (at + 1) * 9 * HOUR_MS)];
   for (const [at, timeMs] of timesMs.entries()) {
-    segments.grow(at < maxTrimPlaces ? 1e9 : 1e3);
+    segments.grow(at < maxTrimPoints ? 1e9 : 1e3);
     segments.note((at + 1) * SEGMENT_BYTES, timeMs);
   }
   expect(segments.starts.slice(-16).map(({ logTimeMs }) => logTimeMs)).toEqual(timesMs.slice(-16));
@@ -102,7 +102,7 @@ test('an older feature level keeps every place, and after the upgrade they vanis
     segments.note((at + 1) * SEGMENT_BYTES, NOW_MS);
     return segments.starts.length;
   });
-  expect([counts[99], counts[100], counts.at(-1)]).toEqual([100, 99, maxTrimPlaces]);
+  expect([counts[99], counts[100], counts.at(-1)]).toEqual([100, 99, maxTrimPoints]);
 });
 
 test.each([
@@ -110,7 +110,7 @@ test.each([
   ['the start of its queues', 1, 2],
 ])('a trim has no effect if the place of %s is merged after its preparation', (_, position, expired) => {
   const state = stateWith(1, 1);
-  for (let at = 0; at < maxTrimPlaces; at++) fill(state, at === 1 || at === 2 ? 1 : 1_000);
+  for (let at = 0; at < maxTrimPoints; at++) fill(state, at === 1 || at === 2 ? 1 : 1_000);
   const entry = entryOf(state, trimTo(position * SEGMENT_BYTES, expired * SEGMENT_BYTES));
   prepare(state, entry);
   fill(state);

@@ -32,17 +32,17 @@ const before = (contents: Contents | undefined, position: number): number =>
 
 /** Answers the plan's questions. @returns the result in words, with positions in segments */
 function outcome({ log, limits, disks, facts: more, backlog, delayed, extended, cost }: Situation): string {
-  const places = Array.from({ length: 10 }, (_, n) => ({ position: (n + 1) * SEGMENT, logTimeMs: n + 1 }));
+  const trimPoints = Array.from({ length: 10 }, (_, n) => ({ position: (n + 1) * SEGMENT, logTimeMs: n + 1 }));
   let facts: Facts = {
     log: {
       ...{
         startPosition: 0,
         endPosition: 1_050,
         timeMs: 11,
-        places,
+        trimPoints,
         archivedPosition: Number.POSITIVE_INFINITY,
       },
-      packedPosition: Number.POSITIVE_INFINITY,
+      preservedPosition: Number.POSITIVE_INFINITY,
       bytesBetween: (from, to) => to - from,
       diskBytesBefore: (position) => position,
       isUnreferred: (position) => before(delayed, position) + before(extended, position) === 0 && cost === undefined,
@@ -82,7 +82,7 @@ function outcome({ log, limits, disks, facts: more, backlog, delayed, extended, 
     }
     if (next.kind === 'reaches') {
       const { upTo } = next;
-      const reaches = places.map(({ position }) => {
+      const reaches = trimPoints.map(({ position }) => {
         const copyBytes = before(backlog, position);
         return { position, freedBytes: position, copyBytes, units: copyBytes, hasSharedBatches: false };
       });
@@ -134,7 +134,7 @@ test.each<[string, Situation, string]>([
   ['age deletes whole segments', OLD, 'age 4'],
   ['a restored log does not age', { limits: { retentionMs: 6, isAgeSuspended: true } }, 'withinLimits'],
   ['age waits for the archive', { ...OLD, log: { archivedPosition: 50 } }, 'archive'],
-  ['age waits for results to be packed', { ...OLD, log: { packedPosition: 50 } }, 'results'],
+  ['age waits for results to be packed', { ...OLD, log: { preservedPosition: 50 } }, 'results'],
   ['age deletes what is archived', { ...OLD, log: { archivedPosition: 250 } }, 'age 2'],
   [
     'retentionBytes does not wait for the archive',
@@ -174,7 +174,7 @@ test.each<[string, Situation, string]>([
     { disks: SHORT, facts: { consumedPosition: 800, hasConsumedFailed: true } },
     'disk 1',
   ],
-  ['the open segment is never deleted', { disks: FULL, log: { places: [] } }, 'noSegment'],
+  ['the open segment is never deleted', { disks: FULL, log: { trimPoints: [] } }, 'noSegment'],
   ['no trim follows while files are being removed', { disks: { isFreeing: true } }, 'freeing'],
 
   ['a small backlog is copied', { ...OLD, backlog: [10, 10] }, 'age 4, copies 20'],

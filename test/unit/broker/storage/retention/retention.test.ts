@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { readU32 } from '../../../../../src/base/bytes.ts';
 import { type Command, encodeCommand } from '../../../../../src/broker/state/commands.ts';
 import type { DiskWatermark } from '../../../../../src/broker/storage/retention/disk-guard.ts';
-import { placeBeyond } from '../../../../../src/broker/storage/retention/plan.ts';
+import { trimPointBeyond } from '../../../../../src/broker/storage/retention/plan.ts';
 import { Op } from '../../../../../src/protocol/operations.ts';
 import { EntryType } from '../../../../../src/replica/types.ts';
 import { BrokerHarness, makeBatch } from '../../../../tools/support/fake-broker.ts';
@@ -34,13 +34,17 @@ describe('retention', () => {
     const starts = [1, 2, 3].map((n) => ({ position: 100 * n, logTimeMs: 10 * n }));
     const trimPosition = (
       startPosition: number,
-      places: typeof starts,
+      trimPoints: typeof starts,
       endPosition: number,
       timeMs: number,
       ageMs: number,
       bytes: number,
     ) =>
-      placeBeyond({ startPosition, places, endPosition, timeMs, bytesBetween: (from, to) => to - from }, ageMs, bytes);
+      trimPointBeyond(
+        { startPosition, trimPoints, endPosition, timeMs, bytesBetween: (from, to) => to - from },
+        ageMs,
+        bytes,
+      );
     expect(trimPosition(0, starts, 350, 100, 0, 0)).toBeNull();
     expect(trimPosition(0, starts, 350, 61, 50, 0)).toBe(100);
     expect(trimPosition(0, starts, 350, 1_000, 50, 0)).toBe(300);

@@ -13,7 +13,7 @@ test.each([
   ['copies whose segment is compressed', 0, { ...LOG, endPosition: 1_200 }, 300, 100],
 ])('the space that sends can expect with %s', (_name, grownBytes, log, freeBytes, promisedBytes) => {
   const returning = new ReturningSpace();
-  returning.note({ startPosition: 100, endPosition: 1_001, freedBytes: 30, expandedBytes: 40, madeMs: 0 });
+  returning.record({ startPosition: 100, endPosition: 1_001, freedBytes: 30, expandedBytes: 40, madeMs: 0 });
   const volumes = {
     spaces: [{ freeBytes: 300, totalBytes: 1_000, grownBytes }],
     voters: 1,
@@ -31,7 +31,7 @@ test.each([
   'a trim of %i bytes after which sends were refused for %i ms counts at most as a step',
   (freedBytes, ms, freeBytes) => {
     const returning = new ReturningSpace();
-    returning.note({ startPosition: 100, endPosition: 1_001, freedBytes, expandedBytes: 0, madeMs: 0 });
+    returning.record({ startPosition: 100, endPosition: 1_001, freedBytes, expandedBytes: 0, madeMs: 0 });
     returning.sendsResume(ms, LOG.segmentBytes);
     const volumes = {
       spaces: [{ freeBytes: 300, totalBytes: 1_000, grownBytes: 49 }],
@@ -49,6 +49,6 @@ test('copies that are being written count like finished ones, up to a segment in
   returning.expandingBytes = 60;
   expect(returning.addTo(volumes, LOG).promisedBytes).toBe(110);
 
-  returning.note({ startPosition: 100, endPosition: 1_001, freedBytes: 20, expandedBytes: 60, madeMs: 0 });
+  returning.record({ startPosition: 100, endPosition: 1_001, freedBytes: 20, expandedBytes: 60, madeMs: 0 });
   expect(returning.addTo(volumes, LOG).promisedBytes).toBe(70);
 });

@@ -105,10 +105,10 @@ test('so it is while it waits at the head and the trim has not come yet', async 
   await log.fill(1);
   const { comeBack, looks } = slowIndex(log, 'findId');
   const { wheel } = log.broker.machine.timers;
-  const markMoved = wheel.markMoved.bind(wheel);
+  const markRelocated = wheel.markRelocated.bind(wheel);
   let startThen = -1;
-  wheel.markMoved = (dueMs, position) => {
-    markMoved(dueMs, position);
+  wheel.markRelocated = (dueMs, position) => {
+    markRelocated(dueMs, position);
     if (startThen < 0) startThen = log.start;
     comeBack();
   };

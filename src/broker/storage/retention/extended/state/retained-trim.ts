@@ -166,7 +166,7 @@ function* edgeOf(
     unsorted[filled++] = (units[at] as RetainedUnit).logTimeMs;
   });
   const timesMs = yield* sortedInSteps(unsorted, budget);
-  // The cost of all units of one time is at the last place that has this time.
+  // The cost of all units of one time is at the last index that has this time.
   const costs = new Float64Array(count);
   yield* eachUnit(lefts, budget, (left, at) => {
     const place = placeIn(timesMs, (left.units[at] as RetainedUnit).logTimeMs) - 1;

@@ -49,11 +49,12 @@ const FIELDS = 3;
  * segment was trimmed.
  *
  * References in queues cannot be changed. So the position in a reference is the *name* of a batch, and this table has
- * the *place* of each batch that was copied; all others are where their name says. If the batch at position 500 is
- * copied to 9,000, its references still say 500, and placeOf(500) is 9,000. A row ends when a trim deletes its copy.
+ * the present position of each batch that was copied; all others are where their name says. If the batch at position
+ * 500 is copied to 9,000, its references still say 500, and placeOf(500) is 9,000. A row ends when a trim deletes its
+ * copy.
  *
  * Delayed messages get new timers instead, as references at the log's head that refer to the copies: their units must
- * be in the retained log, or a queue that is rebuilt would lack them. Their old units are marked as moved until the
+ * be in the retained log, or a queue that is rebuilt would lack them. Their old units are marked as relocated until the
  * trim removes them: by a row here, or from feature level 10 on mostly by one position for each bucket of the wheel.
  */
 export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof RELOCATE_COMMANDS> {
@@ -61,18 +62,19 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
   readonly level = LevelOf.relocation;
   readonly #tables: Tables;
   #places = new SortedRows(COLUMNS);
-  /** Rows [place, name]. */
+  /** Rows [present position, name]. */
   #names = new SortedRows(2);
   /** Bases of removed segments in which names lie, ascending. */
   #goneBases: number[] = [];
   /** Positions of waiting units that were replaced by units at the log's head. */
-  #moved = new SortedRows(1);
+  #relocatedTimers = new SortedRows(1);
   /** Base of a retained segment → index of the newest entry with a reference into it. */
   readonly #referred = new Map<number, number>();
   /** Result of the last prepareTrim(). Not part of the state. */
   #prepared: PreparedTrim | null = null;
   /**
-   * Counts moves since this process started: after a change, places have to be looked up again. Not part of the state.
+   * Counts relocations since this process started: after a change, positions have to be looked up again. Not part of
+   * the state.
    */
   changes = 0;
   /** Called for each new reference while the leader gathers what has to be copied. Not part of the state. */
@@ -87,26 +89,27 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
   }
 
   /**
-   * Rows that are free for batches, and for moved units. Only a trim frees rows. So from feature level 10 on, each kind
-   * has the whole limit: a table that moved units have filled must still take the batches that the same trim needs.
+   * Rows that are free for batches, and for relocated units. Only a trim frees rows. So from feature level 10 on, each
+   * kind has the whole limit: a table that relocated units have filled must still take the batches that the same trim
+   * needs.
    */
   get freeBatchRows(): number {
-    return StateLimits.maxRelocatedBatches - this.size - (this.#sharesRows ? this.#moved.size : 0);
+    return StateLimits.maxRelocatedBatches - this.size - (this.#sharesRows ? this.#relocatedTimers.size : 0);
   }
 
   get freeUnitRows(): number {
-    return StateLimits.maxRelocatedBatches - this.#moved.size - (this.#sharesRows ? this.size : 0);
+    return StateLimits.maxRelocatedBatches - this.#relocatedTimers.size - (this.#sharesRows ? this.size : 0);
   }
 
   get #sharesRows(): boolean {
-    return this.#tables.featureLevel < LevelOf.movedTimers;
+    return this.#tables.featureLevel < LevelOf.relocatedTimers;
   }
 
   clear(): void {
     this.#places = new SortedRows(COLUMNS);
     this.#names = new SortedRows(2);
     this.#goneBases = [];
-    this.#moved = new SortedRows(1);
+    this.#relocatedTimers = new SortedRows(1);
     this.#referred.clear();
     this.#prepared = null;
   }
@@ -116,7 +119,7 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
       CapturedTable.ofBytes(yield* this.#places.copy(budget)),
       CapturedTable.of(this.#goneBases),
       CapturedTable.of([...this.#referred].sort(([a], [b]) => a - b).flat()),
-      CapturedTable.ofBytes(yield* this.#moved.copy(budget)),
+      CapturedTable.ofBytes(yield* this.#relocatedTimers.copy(budget)),
     ]);
   }
 
@@ -126,7 +129,7 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
     for (let at = 0; at < numbers.length; at += COLUMNS)
       this.#put(numbers[at + NAME] as number, numbers[at + PLACE] as number, numbers[at + STORED_MS] as number);
     for (const base of goneBases) this.#goneBases.push(base);
-    for (const position of numbersOf(moved)) this.#moved.set([position]);
+    for (const position of numbersOf(moved)) this.#relocatedTimers.set([position]);
     for (let at = 0; at < referred.length; at += 2)
       this.#referred.set(referred[at] as number, referred[at + 1] as number);
   }
@@ -181,11 +184,11 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
    * before the log's start. Timers.isWaiting() also asks the wheel.
    */
   isMoved(position: number): boolean {
-    return position < this.#tables.segments.startPosition || this.#moved.has(position);
+    return position < this.#tables.segments.startPosition || this.#relocatedTimers.has(position);
   }
 
   moved(position: number): void {
-    this.#moved.set([position]);
+    this.#relocatedTimers.set([position]);
     this.changes++;
   }
 
@@ -239,7 +242,7 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
     const isPrepared = prepared?.position === position && prepared.index === this.#tables.appliedIndex;
     const { places, goneBases } = isPrepared ? prepared.trim : atOnce(this.#trimAt(position, NO_LIMIT));
     this.#prepared = null;
-    this.#moved.deleteBelow(position);
+    this.#relocatedTimers.deleteBelow(position);
     this.#names.deleteBelow(position);
     this.#places = places;
     this.#goneBases = goneBases;

@@ -2,10 +2,10 @@ import { placeIn } from '../../../../../base/sorted.ts';
 import { hashOf, queueHashesOf } from './hash.ts';
 import { type AssignableMember, ownersOf, type Strategy } from './types.ts';
 
-/** Number of places that a member has on the ring, as in RocketMQ. */
+/** Number of points that a member has on the ring, as in RocketMQ. */
 const VIRTUAL_NODES = 10;
 
-/** A place on the ring is one number: its hash times this, plus the index of its member. */
+/** A point on the ring is one number: its hash times this, plus the index of its member. */
 const MEMBERS = 2 ** 20;
 
 /** If hashes are equal, the member that is first by name comes first, whichever other members there are. */
@@ -19,7 +19,7 @@ function ringOf(members: readonly AssignableMember[]): Float64Array {
 }
 
 /**
- * Each queue goes to the next place clockwise on a ring on which every member has ten places. A member that joins takes
+ * Each queue goes to the next point clockwise on a ring on which every member has ten points. A member that joins takes
  * queues, but moves none between others; one that leaves gives away only its own. Shares are uneven: with few members,
  * some have twice the mean.
  */

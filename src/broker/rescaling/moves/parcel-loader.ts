@@ -23,10 +23,10 @@ const MAX_TIMERS = 32_768;
 const TIMERS_PER_READ = 256;
 
 /**
- * Reads the delayed jobs for one parcel. `service.ts` makes a Packer for each request of a walk, and proposes the
- * result as `parcelPack`. The Packer changes no state: apply decides which of the jobs leave.
+ * Reads the delayed jobs for one parcel. `service.ts` makes a ParcelLoader for each request of a walk, and proposes the
+ * result as `parcelPack`. The ParcelLoader changes no state: apply decides which of the jobs leave.
  */
-export class Packer {
+export class ParcelLoader {
   /** In the order of their due times (`walks.ts`). */
   readonly jobs: LeavingJob[] = [];
   /** For each of `jobs`, the reference that says in the log that the job has left this broker group. */
@@ -119,7 +119,8 @@ export class Packer {
   }
 
   /**
-   * @param passed gets the timers that have nothing to pack. A packed one stays in the walk, because apply may leave it out
+   * @param passed gets the timers that have nothing to load. A loaded one stays in the walk, because apply may leave it
+   * out
    * @returns whether the parcel has ended before the last timer
    */
   async #addAll(walk: Walk, passed: Set<LeavingTimer>): Promise<boolean> {

@@ -5,16 +5,16 @@ import { commandsIn } from '../notes/note-reader.ts';
 import { entriesAt, listedIn, stretchesOf } from './entry-lists.ts';
 import type { ReaderParts } from './kept-reader.ts';
 import { type KeptResult, resultKey, sizeOf } from './result-batch.ts';
-import { topicFor, type Unpacked } from './state.ts';
+import { topicFor, type Unpreserved } from './state.ts';
 
 /**
- * The results that the packer proposes together, a *round*, have about this size. One round is in flight at a time. It
- * must not fill the log's pipeline, and delay what clients send.
+ * The results that the preserver proposes together, a *round*, have about this size. One round is in flight at a time.
+ * It must not fill the log's pipeline, and delay what clients send.
  */
 const ROUND_BYTES = 256 * 1024;
 
 /** Results that are proposed together. `count` includes those of deleted topics, which are left out. */
-export interface Round extends Readonly<Omit<Unpacked, 'sinceMs'>> {
+export interface Round extends Readonly<Omit<Unpreserved, 'sinceMs'>> {
   readonly results: readonly KeptResult[];
 }
 
@@ -25,8 +25,8 @@ interface ResultsOfEntry {
   readonly results: readonly KeptResult[];
 }
 
-/** Reads the results of a segment from their notes, for the packer (`service.ts`). It skips refused notes. */
-export class UnpackedReader {
+/** Reads the results of a segment from their notes, for the preserver (`service.ts`). It skips refused notes. */
+export class UnpreservedReader {
   readonly #parts: ReaderParts;
 
   constructor(parts: ReaderParts) {
@@ -34,7 +34,7 @@ export class UnpackedReader {
   }
 
   /** Each round begins where the one before has ended. @throws LedgerError REPAIRING, INTERNAL */
-  async *rounds({ topic, from, to }: Readonly<Unpacked>, signal: AbortSignal): AsyncGenerator<Round> {
+  async *rounds({ topic, from, to }: Readonly<Unpreserved>, signal: AbortSignal): AsyncGenerator<Round> {
     const { topics } = this.#parts.context.state;
     let round = { topic, from, count: 0, results: [] as KeptResult[] };
     let bytes = 0;
