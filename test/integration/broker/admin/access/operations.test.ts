@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { OFFSET_ACTIONS } from '../../../../src/protocol/operations/offsets.ts';
+import { OFFSET_ACTIONS } from '../../../../../src/protocol/operations/offsets.ts';
 import {
   isSend,
   OPERATIONS,
@@ -7,12 +7,12 @@ import {
   type OperationName,
   type RequestOp,
   type Requests,
-} from '../../../../src/protocol/operations.ts';
-import { SecuredBroker } from '../../../tools/support/broker/secured.ts';
-import { makeBatch } from '../../../tools/support/fake-broker.ts';
-import type { FakeSession } from '../../../tools/support/fake-session.ts';
-import { REQUESTS } from '../../../tools/support/protocol/samples.ts';
-import { newTopic } from '../../../tools/support/topic-requests.ts';
+} from '../../../../../src/protocol/operations.ts';
+import { SecuredBroker } from '../../../../tools/support/broker/secured.ts';
+import { makeBatch } from '../../../../tools/support/fake-broker.ts';
+import type { FakeSession } from '../../../../tools/support/fake-session.ts';
+import { REQUESTS } from '../../../../tools/support/protocol/samples.ts';
+import { newTopic } from '../../../../tools/support/topic-requests.ts';
 
 /**
  * Sets of permissions that suffice for the sample request of each operation; every permission of a set is needed.

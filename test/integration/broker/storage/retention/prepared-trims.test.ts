@@ -5,14 +5,14 @@
 
 import * as fc from 'fast-check';
 import { afterEach, expect, test, vi } from 'vitest';
-import { apply, entryOf, NOW_MS, prepare, queuesOf, stateWith, times } from '../../../../bench/turns/states.ts';
-import { type QueueState, queueKey } from '../../../../src/broker/admin/topics/state/topics.ts';
-import { StateLimits } from '../../../../src/broker/limits.ts';
-import { plainPackr } from '../../../../src/broker/state/commands.ts';
-import type { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
-import { RetainedQueue } from '../../../../src/broker/storage/retention/extended/state/retained-queue.ts';
-import type { RetainedUnit } from '../../../../src/broker/storage/retention/extended/state/retained-unit.ts';
-import { RunReader } from '../../../../src/broker/storage/retention/extended/state/runs.ts';
+import { apply, entryOf, NOW_MS, prepare, queuesOf, stateWith, times } from '../../../../../bench/turns/states.ts';
+import { type QueueState, queueKey } from '../../../../../src/broker/admin/topics/state/topics.ts';
+import { StateLimits } from '../../../../../src/broker/limits.ts';
+import { plainPackr } from '../../../../../src/broker/state/commands.ts';
+import type { BrokerStateMachine } from '../../../../../src/broker/state/state-machine.ts';
+import { RetainedQueue } from '../../../../../src/broker/storage/retention/extended/state/retained-queue.ts';
+import type { RetainedUnit } from '../../../../../src/broker/storage/retention/extended/state/retained-unit.ts';
+import { RunReader } from '../../../../../src/broker/storage/retention/extended/state/runs.ts';
 
 const SEGMENT = 2 ** 30;
 const { maxRetainedUnits } = StateLimits;

@@ -1,8 +1,8 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { Ended } from '../../../../src/broker/sending/transactions/state/ended-transactions.ts';
-import type { TransactionOutcome } from '../../../../src/protocol/operations/transactions.ts';
-import { type Half, TransactionBroker } from '../../../tools/support/transaction-broker.ts';
+import { Ended } from '../../../../../src/broker/sending/transactions/state/ended-transactions.ts';
+import type { TransactionOutcome } from '../../../../../src/protocol/operations/transactions.ts';
+import { type Half, TransactionBroker } from '../../../../tools/support/transaction-broker.ts';
 
 type Step =
   | { readonly do: 'half'; readonly queueId: number; readonly group: number; readonly immunity: number }

@@ -1,20 +1,20 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/admin/settings/state/feature-level.ts';
-import { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
-import { ERRORS } from '../../../../src/protocol/errors.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../../src/broker/admin/settings/state/feature-level.ts';
+import { BrokerStateMachine } from '../../../../../src/broker/state/state-machine.ts';
+import { ERRORS } from '../../../../../src/protocol/errors.ts';
 import {
   POP_CONSUMER_SILENCE_MS,
   type PopRequest,
   type PopResponse,
-} from '../../../../src/protocol/operations/pops.ts';
-import { Op } from '../../../../src/protocol/operations.ts';
-import { tagHash } from '../../../../src/protocol/tag-hash.ts';
-import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
-import type { FakeSession } from '../../../tools/support/fake-session.ts';
-import { MemoryIds } from '../../../tools/support/fake-stores.ts';
-import { pulledIds } from '../../../tools/support/pulled-ids.ts';
-import { changedTopic, deletedTopic, newTopic } from '../../../tools/support/topic-requests.ts';
+} from '../../../../../src/protocol/operations/pops.ts';
+import { Op } from '../../../../../src/protocol/operations.ts';
+import { tagHash } from '../../../../../src/protocol/tag-hash.ts';
+import { BrokerHarness, makeBatch } from '../../../../tools/support/fake-broker.ts';
+import type { FakeSession } from '../../../../tools/support/fake-session.ts';
+import { MemoryIds } from '../../../../tools/support/fake-stores.ts';
+import { pulledIds } from '../../../../tools/support/pulled-ids.ts';
+import { changedTopic, deletedTopic, newTopic } from '../../../../tools/support/topic-requests.ts';
 
 const INVISIBLE_MS = 10_000;
 /** Turns of the event loop within which a pop that has something to give is answered. */

@@ -1,17 +1,17 @@
 import { queryObjects } from 'node:v8';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { atOnce, NO_LIMIT } from '../../../../../src/base/task.ts';
-import { NEWEST_FEATURE_LEVEL } from '../../../../../src/broker/admin/settings/state/feature-level.ts';
-import type { QueueState, TopicState } from '../../../../../src/broker/admin/topics/state/topics.ts';
-import { StateLimits } from '../../../../../src/broker/limits.ts';
-import { type Command, encodeCommand, type PlainCommand } from '../../../../../src/broker/state/commands.ts';
-import { BrokerStateMachine } from '../../../../../src/broker/state/state-machine.ts';
-import { MemberAssignments } from '../../../../../src/broker/streams/groups/member-assignments.ts';
-import { Rebalance } from '../../../../../src/broker/streams/groups/state/group-rebalance.ts';
-import type { GroupState } from '../../../../../src/broker/streams/groups/state/groups.ts';
-import { type AppliedEntry, EntryType } from '../../../../../src/replica/types.ts';
-import { MemoryIds, MemoryQueues } from '../../../../tools/support/fake-stores.ts';
-import { yieldEvery } from '../../../../tools/support/pacing.ts';
+import { atOnce, NO_LIMIT } from '../../../../../../src/base/task.ts';
+import { NEWEST_FEATURE_LEVEL } from '../../../../../../src/broker/admin/settings/state/feature-level.ts';
+import type { QueueState, TopicState } from '../../../../../../src/broker/admin/topics/state/topics.ts';
+import { StateLimits } from '../../../../../../src/broker/limits.ts';
+import { type Command, encodeCommand, type PlainCommand } from '../../../../../../src/broker/state/commands.ts';
+import { BrokerStateMachine } from '../../../../../../src/broker/state/state-machine.ts';
+import { MemberAssignments } from '../../../../../../src/broker/streams/groups/member-assignments.ts';
+import { Rebalance } from '../../../../../../src/broker/streams/groups/state/group-rebalance.ts';
+import type { GroupState } from '../../../../../../src/broker/streams/groups/state/groups.ts';
+import { type AppliedEntry, EntryType } from '../../../../../../src/replica/types.ts';
+import { MemoryIds, MemoryQueues } from '../../../../../tools/support/fake-stores.ts';
+import { yieldEvery } from '../../../../../tools/support/pacing.ts';
 
 const QUEUES = 200;
 /** Number of offsets that each group has in the topics `gone` and `kept`. */

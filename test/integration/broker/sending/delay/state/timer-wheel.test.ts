@@ -1,9 +1,9 @@
 import { describe, expect, test, vi } from 'vitest';
-import { BUCKET_MS } from '../../../../../src/broker/sending/delay/state/timer-wheel.ts';
-import { TimerHeap } from '../../../../../src/broker/sending/delay/timer-heap.ts';
-import { WHEEL_TOPIC } from '../../../../../src/protocol/names.ts';
-import { FilledLog } from '../../../../tools/support/broker/filled-log.ts';
-import { delayed, TimerHarness } from '../../../../tools/support/broker/timer-harness.ts';
+import { BUCKET_MS } from '../../../../../../src/broker/sending/delay/state/timer-wheel.ts';
+import { TimerHeap } from '../../../../../../src/broker/sending/delay/timer-heap.ts';
+import { WHEEL_TOPIC } from '../../../../../../src/protocol/names.ts';
+import { FilledLog } from '../../../../../tools/support/broker/filled-log.ts';
+import { delayed, TimerHarness } from '../../../../../tools/support/broker/timer-harness.ts';
 
 const HOUR = 3_600_000;
 const DAY = 24 * HOUR;

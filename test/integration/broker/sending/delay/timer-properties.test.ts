@@ -1,8 +1,8 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { decodeReference } from '../../../../src/broker/sending/references/state/delivery.ts';
-import { BatchFlag } from '../../../../src/protocol/record-batch.ts';
-import { type Delay, TimerHarness } from '../../../tools/support/broker/timer-harness.ts';
+import { decodeReference } from '../../../../../src/broker/sending/references/state/delivery.ts';
+import { BatchFlag } from '../../../../../src/protocol/record-batch.ts';
+import { type Delay, TimerHarness } from '../../../../tools/support/broker/timer-harness.ts';
 
 const LEVEL_MS = [1_000, 5_000, 10_000];
 

@@ -1,21 +1,21 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { readU32 } from '../../../../../src/base/bytes.ts';
-import { FEATURE_LEVELS } from '../../../../../src/broker/admin/settings/state/feature-level.ts';
-import type { QueueState } from '../../../../../src/broker/admin/topics/state/topics.ts';
-import { encodeDelivery, WHOLE_BATCH } from '../../../../../src/broker/sending/references/state/delivery.ts';
-import { decodeCommand, encodeCommand } from '../../../../../src/broker/state/commands.ts';
-import { RelocatedBatches } from '../../../../../src/broker/storage/retention/relocation/state/relocated-batches.ts';
-import { StoredEntries } from '../../../../../src/broker/storage/search/stored-entries.ts';
-import { ENTRY_HEADER_BYTES } from '../../../../../src/log/layout.ts';
-import { ERRORS } from '../../../../../src/protocol/errors.ts';
-import type { Assignment } from '../../../../../src/protocol/operations/groups.ts';
-import { Op } from '../../../../../src/protocol/operations.ts';
-import { EntryType } from '../../../../../src/replica/types.ts';
-import { DAY, FilledLog, HOUR, idOf, ManualDisk, SEGMENT } from '../../../../tools/support/broker/filled-log.ts';
-import type { Delay } from '../../../../tools/support/broker/timer-harness.ts';
-import { BrokerHarness, makeBatch } from '../../../../tools/support/fake-broker.ts';
-import { packedForm } from '../../../../tools/support/packed-form.ts';
+import { readU32 } from '../../../../../../src/base/bytes.ts';
+import { FEATURE_LEVELS } from '../../../../../../src/broker/admin/settings/state/feature-level.ts';
+import type { QueueState } from '../../../../../../src/broker/admin/topics/state/topics.ts';
+import { encodeDelivery, WHOLE_BATCH } from '../../../../../../src/broker/sending/references/state/delivery.ts';
+import { decodeCommand, encodeCommand } from '../../../../../../src/broker/state/commands.ts';
+import { RelocatedBatches } from '../../../../../../src/broker/storage/retention/relocation/state/relocated-batches.ts';
+import { StoredEntries } from '../../../../../../src/broker/storage/search/stored-entries.ts';
+import { ENTRY_HEADER_BYTES } from '../../../../../../src/log/layout.ts';
+import { ERRORS } from '../../../../../../src/protocol/errors.ts';
+import type { Assignment } from '../../../../../../src/protocol/operations/groups.ts';
+import { Op } from '../../../../../../src/protocol/operations.ts';
+import { EntryType } from '../../../../../../src/replica/types.ts';
+import { DAY, FilledLog, HOUR, idOf, ManualDisk, SEGMENT } from '../../../../../tools/support/broker/filled-log.ts';
+import type { Delay } from '../../../../../tools/support/broker/timer-harness.ts';
+import { BrokerHarness, makeBatch } from '../../../../../tools/support/fake-broker.ts';
+import { packedForm } from '../../../../../tools/support/packed-form.ts';
 
 /** @returns a check that fails when the minimum offset of a queue is lower than at the previous check */
 function watchBegins({ broker }: FilledLog): () => void {

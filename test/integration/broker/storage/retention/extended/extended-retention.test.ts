@@ -1,12 +1,12 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import type { RetainedQueue } from '../../../../../src/broker/storage/retention/extended/state/retained-queue.ts';
-import type { Assignment } from '../../../../../src/protocol/operations/groups.ts';
-import type { PullResponse } from '../../../../../src/protocol/operations/pull.ts';
-import { Op, type ResponseBody } from '../../../../../src/protocol/operations.ts';
-import { EntryType } from '../../../../../src/replica/types.ts';
-import { DAY, FilledLog, HOUR, idOf, ManualDisk, SEGMENT } from '../../../../tools/support/broker/filled-log.ts';
-import { makeBatch } from '../../../../tools/support/fake-broker.ts';
+import type { RetainedQueue } from '../../../../../../src/broker/storage/retention/extended/state/retained-queue.ts';
+import type { Assignment } from '../../../../../../src/protocol/operations/groups.ts';
+import type { PullResponse } from '../../../../../../src/protocol/operations/pull.ts';
+import { Op, type ResponseBody } from '../../../../../../src/protocol/operations.ts';
+import { EntryType } from '../../../../../../src/replica/types.ts';
+import { DAY, FilledLog, HOUR, idOf, ManualDisk, SEGMENT } from '../../../../../tools/support/broker/filled-log.ts';
+import { makeBatch } from '../../../../../tools/support/fake-broker.ts';
 
 /** A leader whose log keeps 72 hours, and T longer. */
 class ExtendedLog extends FilledLog {
