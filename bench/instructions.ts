@@ -74,6 +74,7 @@ function rowOf(label: string, byPayer: Partial<Record<Payer, number>>, digits: n
 function printDetails(unit: string, { byPayer, byFunction }: Bill, top: number): void {
   const others = Object.entries(byPayer).filter(([payer]) => !PARTIES.some((party) => party === payer));
   console.log(`\nLeft out of the ${unit}: ${others.map(([payer, amount]) => `${payer} ${format(amount)}`).join('; ')}`);
+  console.log(`\nThe functions with the most ${unit} for one job:`);
   const largest = [...byFunction].sort(([, left], [, right]) => right - left).slice(0, top);
   for (const [label, amount] of largest) console.log(`${format(amount).padStart(8)}  ${label}`);
 }
