@@ -27,7 +27,11 @@ export interface OpenLogin {
   readonly first: string;
   /** Whether Logins.knowsUsers has been true since this login began. */
   readonly knowsUsers: boolean;
-  /** @returns null if the login failed. @throws LedgerError BAD_REQUEST for a malformed message */
+  /**
+   * @returns null if the login failed. `message` is the server's last SCRAM message. `scope` is for a gateway that logs
+   * in on behalf of a client: it names the hosts that may share this login (scopeOf())
+   * @throws LedgerError BAD_REQUEST for a malformed message
+   */
   finish(
     clientFinal: string,
   ): { readonly message: string; readonly identity: Identity; readonly scope?: string } | null;
@@ -41,9 +45,14 @@ export interface AccessOptions {
   readonly random: Random;
   /** See Accounts. After a change, Broker.adminChanged() must be called. */
   readonly admin: () => UserRecord | null;
+  /** The secret from which unknown users get made-up salts, so that a login does not reveal which names exist. */
   readonly decoyKey: Uint8Array;
+  /** Decrypts the stored passwords of RocketMQ's clients, which sign their requests. Without it they cannot log in. */
   readonly signingKey?: SigningKey | null;
-  /** With these keys, as with that of `signingKey`, a broker proves the address of a client for which it logs in. */
+  /**
+   * A gateway that logs in on behalf of a client names the client's address, on which permissions can depend. This
+   * broker accepts the address only with a proof made with one of these keys, or with `signingKey.originKey`.
+   */
   readonly originKeys?: readonly string[];
 }
 

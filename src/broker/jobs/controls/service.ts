@@ -45,6 +45,7 @@ type ControlCommand = CommandsIn<typeof CONTROL_COMMANDS>;
 export class ControlService {
   readonly #context: BrokerContext;
   readonly #gate: PopGate;
+  /** Delays a back-off while log time is about to jump forwards, because the jump would end the pause early. */
   readonly #stepWait: StepWait;
 
   constructor(context: BrokerContext, gate: PopGate, stepWait: StepWait) {
@@ -208,7 +209,11 @@ export class ControlService {
     return { isKnown: this.#context.state.groups.named(group) !== undefined, ...this.#others() };
   }
 
-  /** The warning for a program that sets its own limit at each start, and so undoes what an operator has set. */
+  /**
+   * The warning to log if a command for a limit also changes the group's fairness, perhaps unintentionally: programs
+   * often set their limit at each start. There are two cases. `groupFairLimit` replaces the fairness that `groupFair`
+   * has set, or `groupLimit` ends the fairness that an earlier `groupFairLimit` has set.
+   */
   #undoing(command: ControlCommand): Logged | null {
     if (command.type !== 'groupLimit' && command.type !== 'groupFairLimit') return null;
     const { group, topic } = command;
@@ -257,6 +262,10 @@ export class ControlService {
   }
 }
 
+/**
+ * The limit of a spread topic is divided into `parts` shares, and this broker group gets the one with the index `part`.
+ * Each share must allow at least one running job.
+ */
 function checkShare({ part, parts, concurrency }: TopicLimit): void {
   if (part >= parts || (concurrency > 0 && concurrency < parts))
     throw new LedgerError(

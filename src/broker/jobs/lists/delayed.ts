@@ -39,7 +39,11 @@ interface TimerPage {
   end: SortKey;
 }
 
-/** The source of the list (`candidates.ts`): the topic's delayed jobs, the one that is due first at the top. */
+/**
+ * Yields the topic's delayed jobs after a sort key, earliest due time first. An item with only a `place` (a sort key)
+ * is no job: it says how far the search has come, so that a page that runs out of time can end there (`Candidates` in
+ * `candidates.ts`).
+ */
 export async function* delayedJobs(scope: Scope, after: SortKey): AsyncGenerator<Candidate | Pick<Candidate, 'place'>> {
   for (let from = after; ;) {
     const { items, hasMore } = (await earliestTimers(scope, from)).take();
@@ -101,7 +105,8 @@ async function earliestTimers(
 }
 
 /**
- * Divides sorted timers into parts, and chooses the kind of order for each due time.
+ * Divides sorted timers into pages of about PER_PART, and chooses the kind of order for each due time. Timers with the
+ * same due time stay in one page, so that they can be sorted by id.
  * @param hasMore further timers follow, perhaps with the due time of the last one
  */
 function* partsOf(timers: readonly Timer[], hasMore: boolean, [fromMs, fromOrder]: SortKey): Generator<TimerPage> {

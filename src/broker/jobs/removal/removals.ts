@@ -46,14 +46,16 @@ export class Removals {
   }
 
   /**
-   * Removes jobs of one state. Call it in the turn in which the search has ended, so that it notices each later
-   * relocation of timers.
+   * Removes jobs of one state. Call it in the turn in which the search for the jobs has ended: `mayHaveMissed` covers
+   * only the relocations of timers that happen after this call.
+   * @param copies the dead letters and earlier runs of these jobs, which are removed with them
    * @throws LedgerError TOO_MANY, BAD_REQUEST, and any error of a command
    */
   async of(state: RemovableState, jobs: readonly Candidate[], copies: EarlierCopies): Promise<Removed> {
     const { relocated } = this.#scope.context.state;
     const { changes } = relocated;
-    // A repeated request would not find a removed job again, so its copies go first.
+    // The copies go first. If this request fails halfway, its repetition does not find the jobs that are removed
+    // already, so their copies would stay.
     await copies.remove(this.#asked);
 
     for (let at = 0; at < jobs.length; at += PER_ENTRY) {
@@ -103,6 +105,7 @@ export class Removals {
     }
   }
 
+  /** Enters jobs in the table of removed jobs. They stay in their queues, and the group's pops skip them. */
   async #skip(jobs: readonly Candidate[]): Promise<void> {
     const { context, group, topic } = this.#scope;
     const commands = [...Map.groupBy(jobs, ({ queue }) => queue)].map(

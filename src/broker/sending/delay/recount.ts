@@ -14,10 +14,13 @@ interface TimerRange {
 }
 
 /**
- * Walks over the timers that wait at the moment of the call, at the leader. A snapshot lacks the numbers of waiting
- * retries and delayed sends (state/retry-tally.ts, state/send-tally.ts), so the leader counts them again after a
- * restore. Apply counts the changes since the call, so the walk must ignore them.
- * @param count gets the timers in rounds. Small buckets share a round, because their references are often neighbours in
+ * Passes to `count` every timer that waits at the moment of the call. It runs at the leader.
+ *
+ * A snapshot lacks the numbers of waiting retries and delayed sends (state/retry-tally.ts, state/send-tally.ts), so
+ * they must be counted again after a snapshot was loaded. The caller starts an empty tally, and calls this function in
+ * the same turn. From then on, apply adds new timers to that tally and subtracts delivered ones. So the walk must leave
+ * out the timers that are added after the call, and include those that are delivered after it.
+ * @param count gets the timers in chunks. Small buckets share a chunk, because their references are often neighbours in
  * the log
  * @returns false if the walk may have missed timers
  */

@@ -10,8 +10,9 @@ import { isRunning, lastStoredMs, type ScheduleRow } from './state/schedules.ts'
 /** Fewer skipped occurrences in a row are what `skipIfUnfinished` is for. */
 const MANY_SKIPS = 3;
 /**
- * A schedule counts as stuck only after this time. The health check keeps a finding through a short lull, so with less,
- * the skips for one job and for the next would look like one long trouble.
+ * A schedule counts as stuck only if its last stored job is at least this old. A schedule with a short interval may
+ * skip many occurrences for each of its jobs, although every job ends. The health check bridges short breaks in a
+ * finding (`jobs/health/verdict.ts`), so it would report those separate skips as one long trouble.
  */
 const MIN_AGE_MS = 45_000;
 
@@ -93,7 +94,8 @@ export class StuckSchedules {
       if (topic === undefined) continue;
       const job = jobKeyOf(group, id);
       const queue = queueKeyOf(topic.id, group);
-      // Before a job was watched, any report in its queue may have been its own.
+      // The leader records reports of progress by job only for the jobs in `awaited`. A job that is new there starts
+      // with the time of the last report in its job queue, because that report may have come from this job.
       const progressMs = attempts.awaited.get(job) ?? attempts.of(state.groups.named(group), topic).progressMs;
       byJob.set(job, progressMs);
       byQueue.set(queue, Math.min(progressMs, byQueue.get(queue) ?? progressMs));

@@ -13,7 +13,11 @@ interface Member {
   readonly owner: string;
   /** When its last heartbeat arrived, in monotonic time. */
   heardMs: number;
-  /** The producer finds every outcome sooner or later, so its answer `unknown` leads to no early rollback. */
+  /**
+   * The producer has declared that it can tell the outcome of every transaction sooner or later. For
+   * TRANSACTION_WAIT_MS, the answer `unknown` then does not use up the checks after which the leader gives up on a
+   * transaction of this producer group (`transaction-checks.ts`).
+   */
   waitForOutcome: boolean;
 }
 
@@ -78,8 +82,9 @@ export class ProducerSessions {
   }
 
   /**
-   * Removes silent members until the owner has room: those that the sweep has not reached must not keep a live one out.
-   * This drops a tenth of the limit at most.
+   * Removes silent members until the owner has room. The sweep runs in the background, and silent members that it has
+   * not reached yet must not keep a live one out. The loop is bounded: every owner has room once more than a tenth of
+   * `maxMembers` is free.
    * @returns false if there is still no room
    */
   #freeCapacity(owner: string): boolean {
@@ -126,7 +131,10 @@ export class ProducerSessions {
     return !session.closed && !session.isEnding && heardMs >= this.#clock.monotonicMs() - this.#timeoutMs;
   }
 
-  /** The next live member that may be asked, in rotation; null if there is none. */
+  /**
+   * The connection of the next live member, in rotation; null if there is none.
+   * @param mayAsk whether the connection's user has the permission to see the transaction's message
+   */
   pick(group: string, mayAsk: (session: Session) => boolean = () => true): Session | null {
     const members = this.#byGroup.get(group) ?? new Set<Member>();
     let left = members.size;

@@ -53,8 +53,9 @@ export function doneFrom(group: GroupState, queue: QueueState, state: BrokerStat
 export const lagCostOf = (popped: PopQueue | undefined): number => 1 + (popped?.checkpoints.size ?? 0);
 
 /**
- * Keys of the queues that have neither an offset nor an owner, in the topics that a group has begun or that its
- * self-assigned members subscribe to. Such members may leave a queue unread for good.
+ * The queueKey() of each queue that has neither a committed offset nor an owner, in the topics that the group has begun
+ * or that its members subscribe to. Such queues count towards the lag in two cases: the group has no members, or its
+ * members divide the queues among themselves (isSelfAssigned()), and so may leave one unread for good.
  */
 function* unreadKeys(group: GroupState, state: BrokerStateMachine, budget: Budget): Task<number[]> {
   const keys: number[] = [];
@@ -67,7 +68,8 @@ function* unreadKeys(group: GroupState, state: BrokerStateMachine, budget: Budge
   for (const { id: topicId, queues } of topics) {
     for (const { queueId } of queues) {
       const key = queueKey(topicId, queueId);
-      // The queue of retries stays in `owned` when the last member has left.
+      // `owned` can have a queue even without members: the group's retry queue. Callers visit `owned` themselves, so
+      // that queue would count twice.
       if (!group.offsets.has(key) && !group.owned.has(key)) keys.push(key);
       if (budget.shouldYield(1)) yield;
     }

@@ -88,7 +88,8 @@ export class LetterOrigins {
     const references = new MessageReferences(queue, this.#reader);
     for (;;) {
       if (scheduler.shouldYield()) await scheduler.pause('request');
-      // All letters that were retried since an old one died can be one gap.
+      // Gaps are skipped as a whole, because one can be very long: it may cover all the dead letters that were retried
+      // after an old one that still waits.
       const offset = queue.gaps.skip(Math.max(seen.end, queue.minOffset));
       if (offset >= to) return;
 

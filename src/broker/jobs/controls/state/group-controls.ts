@@ -55,6 +55,10 @@ interface Tables extends AtFeatureLevel {
 }
 
 type PackedSettings = readonly [maxAttempts: number, retryDelaysMs: readonly number[], order: GroupOrder | ''];
+/**
+ * A LimitShare in a snapshot. `limit-share.ts` explains the shares (`part` of `parts`), the rate's leaky bucket
+ * (`debt`, `chargedMs`) and `keepsFairness`. `ofKeys` has the ordering keys with a limit or pause of their own.
+ */
 type PackedLimit = readonly [
   topic: string,
   messages: number,
@@ -83,7 +87,7 @@ type PackedControls = readonly [
 export class GroupControls implements StateTable, CommandHandler<typeof CONTROL_COMMANDS> {
   readonly name = 'groupControls';
   readonly level = LevelOf.groupControls;
-  /** Called during apply, for each change except the charge of a delivery. */
+  /** Called during apply for each change, except when a delivery is counted against a rate (`groupRateCharge`). */
   onChange: ((group: string) => void) | null = null;
   readonly #tables: Tables;
   readonly #byGroup = new Map<string, Controls>();
@@ -279,8 +283,9 @@ function sharedLimitOf({ topic, messages, perMs, concurrency, part, parts }: Top
 }
 
 /**
- * The result of `groupLimit`, which keeps the fairness that `groupFair` has set. A request that removes a limit does
- * not know into how many shares it was divided, so `parts` stays then.
+ * The limit after the command `groupLimit`. With `keepsFairness`, the fairness was set apart from the limit (by
+ * `groupFair`, or by a limit or pause for one key), and so outlasts this command. A request that removes a limit does
+ * not know into how many shares the limit was divided, so `parts` stays then.
  */
 function withKeptFairness(limit: TopicLimit, before: GroupLimit | undefined): GroupLimit {
   if (before?.keepsFairness !== true) return limit;

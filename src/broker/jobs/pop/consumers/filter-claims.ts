@@ -57,7 +57,8 @@ export class FilterClaims {
     const beforeMs = claim.claimants.get(id ?? session);
     if (beforeMs === undefined && this.#claimants >= MAX_CLAIMANTS) return null;
     if (beforeMs === undefined) this.#claimants++;
-    // Gateways do not tell when a consumer closes, so its successor waits for this time.
+    // A consumer with an id pops through a gateway, which does not report when the consumer closes. A consumer with
+    // another filter is refused until this time, so the time is shorter for those with an id.
     claim.claimants.set(
       id ?? session,
       Math.max(beforeMs ?? 0, endMs + (id === undefined ? POP_CONSUMER_SILENCE_MS : POLL_GAP_MS)),
@@ -80,7 +81,8 @@ export class FilterClaims {
     for (const [key, { claimants }] of this.#claims) {
       for (const [claimant, untilMs] of claimants)
         if (!this.#isPresent(claimant, untilMs) && claimants.delete(claimant)) this.#claimants--;
-      // An empty claim tells a refused consumer that the others have come and gone.
+      // A new leader keeps a claim without claimants until #completeMs. Such a claim shows that the group's other
+      // consumers have been here and have gone, so claim() need not make a refused consumer wait for them.
       if (claimants.size === 0 && (this.#isComplete || this.#claims.size > MAX_CLAIMANTS)) this.#claims.delete(key);
     }
   }

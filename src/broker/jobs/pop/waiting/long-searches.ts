@@ -9,13 +9,19 @@ import type { OpenPop } from './open-pop.ts';
 /** A search of so many queues costs as much as the rest of an attempt to serve a pop. */
 const MIN_QUEUES = 100;
 
+/**
+ * Whether the pop has to visit every queue of a large topic: to find messages in any queue, or to check that its group
+ * has a start offset in each (`from: 'last'`).
+ */
 export const isLongSearch = ({ queues }: TopicState, { queueId, from }: PopRequest): boolean =>
   (queueId < 0 || from === 'last') && queues.length >= MIN_QUEUES;
 
 /**
- * Queues the searches of pops in topics with many queues, so that the scheduler can spread them over turns and other
- * requests are not held up. Topics rotate. The queue has its own limit, because the limits of connections do not bound
- * it: the searches of a closed connection stay until they are next.
+ * Makes long searches wait for the scheduler, which spreads them over turns so that other requests are not held up.
+ * `../service.ts` calls add() in place of searching at once. The scheduler serves the topics in rotation.
+ *
+ * The number of waiting searches has its own limit. The limits of a connection do not bound that number, because the
+ * searches of a closed connection keep waiting until the scheduler reaches them.
  */
 export class LongSearches {
   readonly #context: BrokerContext;
@@ -43,7 +49,9 @@ export class LongSearches {
   }
 
   /**
-   * For a pop that add() has not accepted. An empty answer would tell a first pop from `last` that its group has begun.
+   * The answer to a pop that add() has not accepted. An empty answer would be wrong: after a first pop with `from:
+   * 'last'`, the consumer would believe that its group's start offsets are stored. A later pop would then store later
+   * offsets, and skip the messages that were sent in between.
    */
   get refusal(): Refusal {
     const max = this.#context.limits.maxQueuedPopSearches;

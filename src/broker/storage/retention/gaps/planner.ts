@@ -18,8 +18,9 @@ export const gapsOf = (queue: QueueState, planned: PlannedGaps): Gaps => planned
  * Finds out, at the leader, which finished jobs a trim need not copy for a backlog, because they can become gaps
  * (`state/gap-table.ts`). The survey of backlogs calls it (`../backlog/copy-costs.ts`).
  *
- * An extended retention may keep some of these jobs. That depends on the trim, so they count among its other costs
- * (`../trim-costs.ts`), and the relocation makes no gaps of them.
+ * The plan ignores extended retentions, although one may keep some of these finished jobs: which ones depends on the
+ * trim point, and that is not chosen yet. `../trim-costs.ts` counts the copies for extended retentions separately, and
+ * the relocation makes gaps only before the first job that such a retention keeps.
  */
 export class GapPlanner {
   readonly #context: BrokerContext;
@@ -28,7 +29,10 @@ export class GapPlanner {
     this.#context = context;
   }
 
-  /** @param upTo the last trim point before which messages may be deleted */
+  /**
+   * @param kept for each queue with a kept backlog, the first offset that must stay
+   * @param upTo the last trim point before which messages may be deleted
+   */
   async plan(kept: KeptOffsets, upTo: number): Promise<PlannedGaps> {
     const { scheduler, state } = this.#context;
     const ends = await scheduler.run(state.segments.offsetsAt(upTo, scheduler), { priority: 'background' });
@@ -49,7 +53,8 @@ export class GapPlanner {
       }
 
       const gaps = await scheduler.run(state.gaps.after(queue, backlogs, to, scheduler), { priority: 'background' });
-      // The batch of the first unfinished job may begin with finished ones.
+      // The range begins one offset before the backlog. The batch of the first unfinished job may begin with finished
+      // jobs, so a gap there can spare copies, too.
       const from = Math.max(queue.minOffset, keptFrom - 1);
       const added = Math.max(0, gaps.length - queue.gaps.length);
       if (added > room) continue;
