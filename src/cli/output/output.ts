@@ -40,11 +40,22 @@ export function note(context: Context, text: string): void {
   put(context, 2, `${printable(text, LAYOUT)}\n`);
 }
 
-/** Formats one name and value per line; line breaks within a value are escaped. */
-export function formatFields(rows: readonly (readonly [string, string])[], nameWidth: number): string {
+/** A name and its value, which may be a list of lines. */
+export type Field = readonly [name: string, value: string | readonly string[]];
+
+/**
+ * Formats one name and value per line; line breaks within a string are escaped. The further lines of a list are
+ * indented like its first, so that none of them can pass for a field.
+ */
+export function formatFields(rows: readonly Field[], nameWidth: number): string {
   // A name that does not fit its column, such as a user's key, still needs a gap before its value.
   const cellOf = (name: string): string => `${name} `.padEnd(nameWidth);
-  return rows.map(([name, value]) => `${cellOf(printable(name))}${printable(value)}\n`).join('');
+  const textOf = ([name, value]: Field): string => {
+    const cell = cellOf(printable(name));
+    const lines = [value].flat().map((line) => printable(line));
+    return `${cell}${lines.join(`\n${' '.repeat(cell.length)}`)}\n`;
+  };
+  return rows.map(textOf).join('');
 }
 
 /** Shortens a body for a table. */
