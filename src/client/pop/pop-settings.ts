@@ -142,7 +142,7 @@ const ordered: Field<boolean | 'key'> = {
 };
 
 export const POP_CONSUMER_OPTIONS = new Shape<PopConsumerOptions>(
-  'pop consumer options',
+  'worker options',
   {
     ...COMMON_CONSUMER_FIELDS,
     maxAttempts: POP_ATTEMPTS,

@@ -276,5 +276,5 @@ function checkShare({ part, parts, concurrency }: TopicLimit): void {
 
 function controlCause(code: ErrorCode, group: string): string | undefined {
   if (code !== 'GROUP_MODE_CONFLICT') return code === 'TOO_MANY' ? TOO_MANY : undefined;
-  return `consumer group ${group} has members that pull from its queues, and limits apply only to pop consumers and RocketMQ's gRPC clients: stop the members first, or give them the options maxMessagesPerSecond and concurrency`;
+  return `consumer group ${group} has members that pull from its queues, and limits apply only to workers and RocketMQ's gRPC clients: stop the members first, or give them the options maxMessagesPerSecond and concurrency`;
 }

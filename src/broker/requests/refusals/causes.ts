@@ -245,9 +245,9 @@ const CAUSES: { readonly [Code in Exclude<ErrorCode, ExplainedInPlace>]: Cause }
     if (subject.member === undefined && group?.members.size === 0 && group.locks !== null)
       return lockedText(group.name);
     if (subject.member === '' && group?.members.size === 0)
-      return `consumer group ${group.name} reads this queue with pop consumers, so a commit cannot lower its offset; use \`ledgermq group reset-offset\``;
+      return `consumer group ${group.name} reads this queue with workers, so a commit cannot lower its offset; use \`ledgermq group reset-offset\``;
     return subject.member === undefined
-      ? `consumer group ${subject.group} has members that own its queues (${listed(membersOf(context, subject))}). Pop consumers and RocketMQ's gRPC clients cannot join them: stop these members first, or use another group`
+      ? `consumer group ${subject.group} has members that own its queues (${listed(membersOf(context, subject))}). Workers and RocketMQ's gRPC clients cannot join them: stop these members first, or use another group`
       : `consumer group ${subject.group} is broadcasting, so member ${subject.member} cannot commit offsets for it; use an offset store of its own`;
   },
   RECEIPT_EXPIRED: receiptText,

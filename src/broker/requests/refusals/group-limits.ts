@@ -42,7 +42,7 @@ export function groupLimitCause(state: BrokerStateMachine, group: string, topic:
     );
   if (pop.queueCount >= StateLimits.maxPopQueues)
     reached.push(
-      `pop consumers use ${StateLimits.maxPopQueues} pairs of group and queue in broker group ${brokerName}, the maximum: ${UNUSED_GROUPS}`,
+      `workers use ${StateLimits.maxPopQueues} pairs of group and queue in broker group ${brokerName}, the maximum: ${UNUSED_GROUPS}`,
     );
   const { id = -1, queues = [] } = topics.named(topic) ?? {};
   const sleeping = queues.reduce((sum, queue) => sum + (pop.queue(group, id, queue.queueId)?.sleepingCount ?? 0), 0);

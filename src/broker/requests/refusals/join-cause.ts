@@ -20,12 +20,12 @@ export function joinCause(context: BrokerContext, session: Session, code: ErrorC
   const group = groups.named(join.group);
   if (code === 'TOPIC_NOT_FOUND') return join.topics.map(noTopicText).join(', ');
   if (code === 'TOO_MANY' && group !== undefined)
-    return `consumer group ${join.group} has ${StateLimits.maxMembersPerGroup} members, the maximum: run fewer consumers with a higher concurrency, or use pop consumers`;
+    return `consumer group ${join.group} has ${StateLimits.maxMembersPerGroup} members, the maximum: run fewer consumers with a higher concurrency, or use workers`;
   if (code !== 'GROUP_MODE_CONFLICT') return causeOf(context, code, { group: join.group, member: join.member });
   if (context.state.controls.isLimited(join.group))
-    return `consumer group ${join.group} has a limit, which applies only to pop consumers and RocketMQ's gRPC clients: use a pop consumer, or remove the limit (\`ledgermq group limit ${join.group} --topic TOPIC --remove\`)`;
+    return `consumer group ${join.group} has a limit, which applies only to workers and RocketMQ's gRPC clients: use a worker, or remove the limit (\`ledgermq group limit ${join.group} --topic TOPIC --remove\`)`;
   if (pop.isPopping(join.group) || group === undefined)
-    return `pop consumers or RocketMQ's gRPC clients are handling messages of consumer group ${join.group}: stop them first, or use another group. Their waiting retries count, too, until they are due or you run them early`;
+    return `workers or RocketMQ's gRPC clients are handling messages of consumer group ${join.group}: stop them first, or use another group. Their waiting retries count, too, until they are due or you run them early`;
   const remedy = `All members of a group need the same subscriptions, mode and strategy: compare the options in the two programs. To change them, stop the other members first (\`ledgermq group describe ${group.name}\` shows who they are, but no filters), or use another group`;
   const isSeen = (topic: string): boolean => context.access.seesTopic(session, topic);
   for (const other of group.members.values()) {
