@@ -74,7 +74,8 @@ export type BacklogStatus = Value<typeof backlogStatus>;
 
 /**
  * A text for the client's log. One consumer gets it after retention has dropped messages of its group, or when a new
- * group skips some by the default rule. Two workers get it if only one of them asks for order.
+ * group skips some by the default rule, or asks for the first message after some were deleted. Two workers get it if
+ * only one of them asks for order.
  */
 export const groupWarning = map({ group: name, topic: name, text });
 export type GroupWarning = Value<typeof groupWarning>;

@@ -371,7 +371,7 @@ export class PopService implements Lifecycle {
     const { group, from } = pop.request;
 
     // Only the first search of a pop commits the start: a pop that was parked must not bring back a deleted group.
-    if (from === 'first' && pop.consumer === null) this.#starts.commitFirst(topic, pop.request);
+    if (from === 'first' && pop.consumer === null) this.#starts.commitFirst(topic, pop.request, pop.session);
     const consumer = this.#consumerOf(pop);
     if (from === 'last' && !this.#starts.areKnown(topic, group)) {
       const done = this.#beginAttempt(pop);

@@ -222,7 +222,7 @@ export class GroupService implements Lifecycle {
     }
     if (begin === null || this.#starts.areKnown(join.group)) this.#joined(join, begin !== null);
     else
-      this.#starts.place(join.group, begin).then(
+      this.#starts.place(join.group, begin, join.session).then(
         (placed) => this.#joined(join, placed),
         (refused: unknown) => refuseWith(join.session, join.requestId, refused),
       );

@@ -10,10 +10,12 @@ import type { BrokerContext } from '../../context.ts';
 import { proposeBeginnings } from '../../jobs/propose-beginnings.ts';
 import type { PendingCommands } from '../../requests/proposals/pending-commands.ts';
 import { refusalError } from '../../requests/refusals/causes.ts';
+import type { Session } from '../../requests/session.ts';
 import type { BrokerStateMachine } from '../../state/state-machine.ts';
 import type { GatheredCommit, QueueOffset } from '../groups/state/commands.ts';
 import type { OwnedQueue } from '../groups/state/group-rebalance.ts';
 import type { GroupState } from '../groups/state/groups.ts';
+import { warnOfDeletedHistory } from './deleted-history.ts';
 
 /**
  * A queue is young while its first message is within this distance of the end of the log. RocketMQ uses 40 % of the
@@ -118,22 +120,24 @@ export class GroupStarts {
   }
 
   /**
+   * @param session the joining member's, which gets a warning if the group's first messages are deleted
    * @returns whether every owned queue has an offset; false at the maximum number of offsets, or if owners keep
    * changing
    * @throws LedgerError if nothing can be committed
    */
-  place(groupName: string, begin: GroupBegin): Promise<boolean> {
+  place(groupName: string, begin: GroupBegin, session: Session): Promise<boolean> {
     const before = this.#placing.get(groupName)?.catch(() => false) ?? Promise.resolve(false);
-    const placing = before.then(() => this.#place(groupName, begin));
+    const placing = before.then(() => this.#place(groupName, begin, session));
     this.#placing.set(groupName, placing);
     return placing.finally(() => {
       if (this.#placing.get(groupName) === placing) this.#placing.delete(groupName);
     });
   }
 
-  async #place(groupName: string, begin: GroupBegin): Promise<boolean> {
+  async #place(groupName: string, begin: GroupBegin, session: Session): Promise<boolean> {
     const { scheduler } = this.#context;
     const known = this.#lastKnown(groupName);
+    const fromFirst = new Set<QueueState>();
     for (let tries = 0; tries < MAX_TRIES; tries++) {
       const isLong = this.#isLongSearch(groupName);
       const unplaced = isLong
@@ -142,22 +146,31 @@ export class GroupStarts {
       // What follows, a commit or the answer to the join, is long, too, and gets a turn of its own.
       if (isLong) await scheduler.ownTurn('request');
       // Owners may have changed in that turn. If not, the group is known to be placed, and this costs nothing.
-      if (unplaced.length === 0 && atOnce(this.#unplaced(groupName, NO_LIMIT, 1)).length === 0) return true;
+      if (unplaced.length === 0 && atOnce(this.#unplaced(groupName, NO_LIMIT, 1)).length === 0) {
+        warnOfDeletedHistory(this.#context, session, groupName, fromFirst);
+        return true;
+      }
+
       const ordered = inCommitOrder(unplaced, known);
       for (let from = 0; from < ordered.length; from += OFFSETS_PER_ENTRY) {
-        const offsets = await this.#offsets(groupName, ordered.slice(from, from + OFFSETS_PER_ENTRY), begin, known);
+        const queues = ordered.slice(from, from + OFFSETS_PER_ENTRY);
+        const offsets = await this.#offsets(groupName, queues, begin, known, fromFirst);
         if ((await this.#commit(groupName, offsets)).includes('TOO_MANY')) return false;
       }
     }
     return false;
   }
 
-  /** Start offsets of the queues, by owner. */
+  /**
+   * Start offsets of the queues, by owner.
+   * @param fromFirst collects the queues in which the group begins by its choice of `first`
+   */
   async #offsets(
     groupName: string,
     queues: readonly OwnedQueue[],
     begin: GroupBegin,
     known: ReadonlyMap<number, number>,
+    fromFirst: Set<QueueState>,
   ): Promise<Map<string, QueueOffset[]>> {
     const { state } = this.#context;
     const byOwner = new Map<string, QueueOffset[]>();
@@ -171,6 +184,7 @@ export class GroupStarts {
       const placed = fixedStart(queue, isPreset, isAdded);
       const offset = placed ?? (await beginOffset(queue, begin, state));
       if (placed === null && begin.from === 'young') this.#context.observations.skipped.note(groupName, queue, offset);
+      if (placed === null && begin.from === 'first') fromFirst.add(queue);
       const offsets = byOwner.getOrInsert(owner, []);
       offsets.push([topicId, queueId, offset, ownerEpoch]);
     }

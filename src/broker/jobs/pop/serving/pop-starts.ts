@@ -5,10 +5,13 @@ import type { QueueState, TopicState } from '../../../admin/topics/state/topics.
 import { queueKey } from '../../../admin/topics/state/topics.ts';
 import type { BrokerContext } from '../../../context.ts';
 import type { PendingCommands } from '../../../requests/proposals/pending-commands.ts';
+import type { Session } from '../../../requests/session.ts';
 import type { QueueOffset } from '../../../streams/groups/state/commands.ts';
 import type { GroupState } from '../../../streams/groups/state/groups.ts';
+import { warnOfDeletedHistory } from '../../../streams/offsets/deleted-history.ts';
 import { beginOffset } from '../../../streams/offsets/group-starts.ts';
 import { proposeBeginnings } from '../../propose-beginnings.ts';
+import { readsTopic } from '../../state/worker-groups.ts';
 
 /**
  * Start offsets in one entry. The leader applies an entry and builds the next one in the same turn of the event loop.
@@ -65,9 +68,14 @@ export class PopStarts {
    * Retention keeps a backlog only in the queues in which its group has an offset, so a start from `first` is
    * committed, too. The pop need not wait for that. After a failure, the next pop tries again.
    */
-  commitFirst(topic: TopicState, request: PopRequest): void {
-    if (this.areKnown(topic, request.group)) return;
-    if (!this.#waiting.has(`${topic.id} ${request.group}`)) this.commit(topic, request, () => undefined);
+  commitFirst(topic: TopicState, request: PopRequest, session: Session): void {
+    const { group } = request;
+    if (this.areKnown(topic, group) || this.#waiting.has(`${topic.id} ${group}`)) return;
+
+    const isNew = !readsTopic(this.#context.state.groups.named(group), topic);
+    this.commit(topic, request, (error) => {
+      if (isNew && error === null) warnOfDeletedHistory(this.#context, session, group, topic.queues);
+    });
   }
 
   /** Whether the group has begun in every queue of the topic. */
