@@ -83,7 +83,7 @@ export class PopReceipts {
   }
 
   /**
-   * Lets the registry know who has a message after a change of its invisible time. Call it before that change.
+   * Tells the registry which worker has a message after a change of its invisible time. Call it before that change.
    * @returns the function to call with the checkpoint that the message has afterwards
    */
   #keeping(
