@@ -169,7 +169,16 @@ export class PopAttempts {
     // If the delivery uses all that it has reserved of the group's limit, its end frees nothing for an overdue pop.
     const counted = first.runnable?.offsets.length ?? request.maxMessages - room.messages;
     const usesItsLimit = reservation.spareLimitFrom === 0 && counted >= request.maxMessages;
-    if (usesItsLimit && index !== null) reservation.spareLimitFrom = index;
+    if (usesItsLimit && index !== null && !this.#haveRemoved(request.group, plans)) reservation.spareLimitFrom = index;
+  }
+
+  /** Apply acknowledges the removed jobs in a take, so they use none of a limit. */
+  #haveRemoved(group: string, takes: readonly Take[]): boolean {
+    const { removed } = this.#parts.context.state.pop;
+    return takes.some(({ queue, from, count }) => {
+      const firstRemoved = removed.of(placeOf(group, queue))?.firstFrom(from) ?? Number.POSITIVE_INFINITY;
+      return firstRemoved < from + count;
+    });
   }
 
   #planFurther(attempt: Attempt, further: PopSource | Choice, room: Room): Planned | null {

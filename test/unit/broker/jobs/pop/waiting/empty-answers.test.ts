@@ -1,9 +1,11 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, test, vi } from 'vitest';
 import type { BrokerLimits } from '../../../../../../src/broker/limits.ts';
+import { encodeCommand } from '../../../../../../src/broker/state/commands.ts';
 import type { PopRequest, PopResponse } from '../../../../../../src/protocol/operations/pops.ts';
 import { Op } from '../../../../../../src/protocol/operations.ts';
 import { Property } from '../../../../../../src/protocol/properties.ts';
+import { EntryType } from '../../../../../../src/replica/types.ts';
 import { makeBatch } from '../../../../../tools/support/fake-broker.ts';
 import { BY_KEY, INVISIBLE_MS, PopBroker, placesOf } from '../../../../../tools/support/pop-broker.ts';
 import { newTopic } from '../../../../../tools/support/topic-requests.ts';
@@ -201,3 +203,20 @@ test.each([{ concurrency: 5 }, { messages: 1_000 }])(
     expect(worker.answers.get(id)).toMatchObject({ count: 0 });
   },
 );
+
+test('a pop waits for a delivery that leaves a part of the limit unused, because one of its jobs is removed', async () => {
+  const broker = new PopBroker();
+  const worker = broker.session();
+  broker.fill(1);
+  broker.ack(worker, await broker.pop(worker));
+  broker.fill(3);
+  broker.limitConcurrency(2);
+  const removal = encodeCommand({ type: 'popRemove', group: 'g', topicId: 1, queueId: 0, offset: 2 });
+  broker.replica.propose(EntryType.command, 0, 0, 0, removal);
+  await settle(broker);
+
+  broker.beginPop(worker, { maxMessages: 2 });
+  const id = broker.beginPop(worker, { maxMessages: 1 });
+  await settle(broker);
+  expect(placesOf(worker.answers.get(id) as PopResponse)).toHaveLength(1);
+});
